@@ -1,6 +1,6 @@
 /** Barrier: no rank goes on before all ranks have called it. */
 import { runOnBoard, type Board } from './board.ts'
-import { boardFor, exchange, type Channel } from './channel.ts'
+import { boardFor, both, type Channel } from './channel.ts'
 import { dissemination } from './patterns.ts'
 
 const NOTHING = new Uint8Array(0)
@@ -21,7 +21,7 @@ export function barrier(channel: Channel): Promise<void> {
  */
 export async function barrierDissemination(channel: Channel): Promise<void> {
   for (const { destination, source } of dissemination(channel.rank, channel.size))
-    await exchange(channel, NOTHING, destination, source)
+    await both(channel.send(NOTHING, destination), channel.receiveInto(NOTHING, source))
 }
 
 const enter = (_: Channel, board: Board): Promise<void> | undefined => board.exchange(undefined)

@@ -300,6 +300,6 @@ class CollectiveChannel implements Channel, Round {
       this.operation,
     )
     receive.site = this.site
-    return this.#endpoint.receive(receive, this.limits)
+    return this.#endpoint.receiveForCollective(receive, this.limits)
   }
 }

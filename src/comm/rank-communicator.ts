@@ -385,16 +385,17 @@ export class RankCommunicator implements Communicator {
       limits = limitsOf(options)
       if (options.signal?.aborted === true) return Promise.reject(context.aborted(operation, options.signal))
     }
+    const { processes } = context
     const sent =
       destination === PROC_NULL
         ? this.#toNobody(value)
-        : endpoint.send(this.#processOf(destination), context.id, sendTag, value, 0, false, context, 'send', limits)
+        : endpoint.send(processes[destination] as number, context.id, sendTag, value, 0, false, context, 'send', limits)
     if (source === PROC_NULL) {
       const nothing = target && { ...EMPTY }
       return sent === undefined ? Promise.resolve(nothing) : sent.then(() => nothing)
     }
     const wanted = target === undefined ? 'value' : 'status'
-    const process = this.#processOf(source)
+    const process = source === ANY_SOURCE ? ANY_SOURCE : (processes[source] as number)
     const receive = new PostedReceive(context.id, process, receiveTag, wanted, target, 0, context, operation)
     const received = endpoint.receive(receive, limits)
     if (sent === undefined) return endpoint.sites.isNoting ? endpoint.sites.note(received, operation) : received

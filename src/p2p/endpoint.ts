@@ -144,14 +144,14 @@ export class Endpoint implements Receiver {
     if (failure !== undefined) return Promise.reject(failure)
     if (polling.isWatching) polling.interrupted()
     if (limits !== undefined) receive.site ??= captureCallSite()
-    else if (isAlone && signature === 0) {
-      const outcome = polling.isWorthIt ? this.#poll(receive) : undefined
+    else if (isAlone && signature === 0 && polling.isWorthIt) {
+      const outcome = this.#poll(receive)
       if (outcome !== undefined) return outcome
-      polling.posted()
     }
     outstanding.try()
     const isMatched = this.inbox.post(receive)
     if (receive.outcome !== undefined) return receive.outcome
+    if (isAlone && signature === 0) polling.posted()
     outstanding.listen()
     const promise = receive.promise()
     if (target !== undefined && signature === 0) this.#written.add(target, receive)
@@ -161,6 +161,12 @@ export class Endpoint implements Receiver {
     if (signature === 0) receive.site ??= this.sites.capture(receive.operation, receive.source, receive.tag)
     if (this.#departures.isHopeless(receive)) this.#failHopeless(receive)
     return promise
+  }
+
+  /** Receives a message of a collective. An algorithm has sent its own messages before, so this polls first. */
+  receiveForCollective(receive: PostedReceive, limits?: Limits): Promise<unknown> {
+    const mayPoll = limits === undefined && !this.#outstanding.isAny && !this.disagreement.isAny
+    return (mayPoll ? this.#poll(receive) : undefined) ?? this.receive(receive, limits)
   }
 
   /** Receives a message if one is here; else returns undefined. If only its envelope is here, asks for the rest, for a later call. */
@@ -411,7 +417,7 @@ export class Endpoint implements Receiver {
       header.flags === 0 &&
       header.context === context &&
       (header.tag === tag || tag === ANY_TAG) &&
-      header.signature === 0 &&
+      header.signature === receive.signature &&
       peer.accept(header) === undefined
     if (!isIt) {
       this.packet(header, body)

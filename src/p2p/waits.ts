@@ -143,27 +143,24 @@ export class MemoryInUse<O> {
   }
 }
 
-/** One receive in so many is posted at once, because a program may change its ways. */
-const SAMPLED = 64
+/** Receives poll after the program has waited for so many in a row. To poll in vain takes much longer than to post a receive. */
+const IN_A_ROW = 4
 
 /**
  * Decides whether `receive` polls for its message before it posts a receive.
  *
  * A message found by polling needs no matching. But polling blocks the program, so it is worthwhile only if the program has
  * nothing else to do until the message arrives. To find out, this class watches receives that are posted. If no other
- * operation starts before the message arrives, later receives poll first.
+ * operation starts before the message arrives, later receives poll first. It also notices if a program changes its ways, because a
+ * receive is posted whenever the event loop needs a turn.
  */
 export class PollBeforePost {
   /** True while a posted receive is watched. */
   isWatching = false
-  #isWaitedFor = false
-  #receives = 0
+  isWorthIt = false
+  #waitedFor = 0
 
-  get isWorthIt(): boolean {
-    return this.#isWaitedFor && ++this.#receives % SAMPLED !== 0
-  }
-
-  /** A receive was posted while nothing else waited. */
+  /** A receive must wait for its message while nothing else waits. */
   posted(): void {
     this.isWatching = true
   }
@@ -171,12 +168,13 @@ export class PollBeforePost {
   interrupted(): void {
     if (!this.isWatching) return
     this.isWatching = false
-    this.#isWaitedFor = false
+    this.isWorthIt = false
+    this.#waitedFor = 0
   }
 
   over(): void {
     if (!this.isWatching) return
     this.isWatching = false
-    this.#isWaitedFor = true
+    this.isWorthIt ||= ++this.#waitedFor === IN_A_ROW
   }
 }

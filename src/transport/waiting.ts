@@ -44,6 +44,8 @@ const UNTIMED = 2
 /** Polls between two readings of the clock, for 1 to 2 µs. There are fewer if each poll yields the core. */
 const POLLS = 100
 const OVERSUBSCRIBED_POLLS = 3
+/** So often a caller that polls by itself may yield the core. */
+const PAUSES = 4
 /** The event loop gets a turn after so many milliseconds of microtasks. */
 const TURN = 1
 /** Milliseconds of the first phase, in which this polls in microtasks. */
@@ -61,10 +63,10 @@ const INTERRUPTED = 0.5
 /** A round that takes so long was no such interruption. This process or its machine was stopped. */
 const STOPPED = 100
 const LEAK = 0.25
-/** Milliseconds that a rank may lose without a change. */
-const TOLERATED = 8
+/** Milliseconds that a rank may lose without a change. V8's compiler takes about so many while it compiles the path of a message. */
+const TOLERATED = 100
 const WAKE_UP = 0.05
-const MOST_LOST = 32
+const MOST_LOST = 124
 
 /** A reaction to this promise is the cheapest way to run after the program's present code. */
 const RESOLVED = Promise.resolve()
@@ -115,6 +117,18 @@ export class Waiting {
     if (++this.#deliveries < BUSY) return true
     if (performance.now() - this.#turned >= TURN) return false
     this.#deliveries = 0
+    return true
+  }
+
+  /**
+   * The caller has polled in vain, so this yields the core to the peer or to V8's compiler. Returns false instead if the caller must
+   * `listen`: after some pauses, and if other processes would keep the core for long.
+   */
+  pause(pauses: number): boolean {
+    if (pauses === PAUSES) return false
+    const now = performance.now()
+    if (this.#lostBy(now) > TOLERATED) return false
+    this.#yield(now)
     return true
   }
 
@@ -184,11 +198,17 @@ export class Waiting {
       if (this.#waiter.poll(POLLS)) return true
     } else
       for (let i = 0; i < OVERSUBSCRIBED_POLLS; i++) {
+        if (this.#companion?.poll() === true) return true
         this.#waiter.yield()
         if (this.#waiter.poll(1)) return true
       }
     if (this.#companion?.poll() === true) return true
-    // The rank for which this one waits may need this core.
+    this.#yield(start)
+    return false
+  }
+
+  /** The rank for which this one waits may need this core. Counts the time since `start` if another process has taken it. */
+  #yield(start: number): void {
     this.#waiter.yield()
     this.#polledAt = performance.now()
     const took = this.#polledAt - start
@@ -196,7 +216,6 @@ export class Waiting {
       this.#lost = Math.min(this.#lostBy(this.#polledAt) + took, MOST_LOST)
       this.#lostAt = this.#polledAt
     }
-    return false
   }
 
   /** The part of the lost time that still counts. */

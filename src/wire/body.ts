@@ -35,3 +35,29 @@ export function memoryOf(bytes: Buffer): Memory {
   const words = Math.floor(length / 8)
   return { bytes, doubles: new Float64Array(buffer, at, words), words: new Int32Array(buffer, at, 2 * words) }
 }
+
+/** For up to so many doubles, a loop is faster than a call of `set`. */
+const LOOP_DOUBLES = 8
+
+/** Memory of a transport, into which this process copies the arrays that it sends. */
+export class Destination {
+  readonly #doubles: Float64Array
+  readonly #bytes: Uint8Array
+
+  constructor(memory: ArrayBufferLike) {
+    this.#doubles = new Float64Array(memory)
+    this.#bytes = new Uint8Array(memory)
+  }
+
+  /** Copies an array to byte `at`, which is a multiple of an element's size. */
+  put(source: ArrayBufferView, at: number): void {
+    if (source instanceof Float64Array) {
+      if (source.length > LOOP_DOUBLES) return this.#doubles.set(source, at >> 3)
+      const index = at >> 3
+      // Backwards, because a reader of shared memory polls the cache line in which the array begins.
+      for (let i = source.length - 1; i >= 0; i--) this.#doubles[index + i] = source[i] as number
+      return
+    }
+    this.#bytes.set(source instanceof Uint8Array ? source : bytesOf(source), at)
+  }
+}

@@ -6,9 +6,9 @@
  * the program may compute after `await send()`. So it makes a detour through ZeroMQ, which has a thread of its own. A packet of which only
  * a part has left then travels both ways. The receiver puts all packets in order by their numbers, and drops those that come twice.
  */
-import { memoryOf, type Body } from '../../wire/body.ts'
+import { Destination, memoryOf, type Body } from '../../wire/body.ts'
 import { HEADER_BYTES, Header, bodyBytes, isPieceGone, isWanted, readHeader, writeHeader } from '../../wire/header.ts'
-import { bytesOf } from '../../wire/types.ts'
+import { byteLengthOf, bytesOf } from '../../wire/types.ts'
 import type { Native, Pinned } from '../native.ts'
 import { queued, type QueuedPacket } from '../transport.ts'
 import { EMPTY_RECORD, LENGTH_BYTES, MOST_CONTENT, lengthAt, type Opener, type Sealer } from './records.ts'
@@ -54,7 +54,9 @@ export class LineOutput {
   readonly #fd: number
   readonly #sealer: Sealer
   readonly #services: LineServices
+  /** The memory of `batch`, for headers and for bodies. */
   readonly #words: Int32Array
+  readonly #destination: Destination
   readonly #carry: (header: Header, body: ArrayBufferView | undefined) => void
   /** Where the packets in `batch` end. */
   #end = 0
@@ -80,6 +82,7 @@ export class LineOutput {
     this.#sealer = sealer
     this.#services = services
     this.#words = new Int32Array(services.batch.bytes.buffer)
+    this.#destination = new Destination(services.batch.bytes.buffer)
     this.#carry = carry
   }
 
@@ -96,7 +99,7 @@ export class LineOutput {
   /** Returns false, and does nothing, if the packet must take the detour. */
   send(header: Header, body: ArrayBufferView | undefined): boolean {
     if (this.isBroken) return true
-    const bytes = body === undefined ? 0 : body.byteLength
+    const bytes = body === undefined ? 0 : byteLengthOf(body)
     if (bytes > MOST_BODY) return false
     this.#makeRecord(bytes)
     if (this.isBlocked) {
@@ -182,7 +185,7 @@ export class LineOutput {
 
   /** @param isQueued the packet is the next of the backlog */
   #add(header: Header, body: ArrayBufferView | undefined, bytes: number, isQueued = false): void {
-    const { batch, native } = this.#services
+    const { native } = this.#services
     writeHeader(header, this.#words, this.#end >> 2)
     this.#end += HEADER_BYTES
     if (body !== undefined && bytes > SMALL_BYTES && bytes % 8 === 0) {
@@ -191,7 +194,7 @@ export class LineOutput {
       this.#write(large, isWanted(header) ? queued(header, body) : undefined, isQueued)
       return
     }
-    if (body !== undefined) batch.bytes.set(body instanceof Uint8Array ? body : bytesOf(body), this.#end)
+    if (body !== undefined) this.#destination.put(body, this.#end)
     this.#end += padded(bytes)
     if (++this.#services.run <= SINGLES || bytes > SMALL_BYTES) this.#write()
     else if (!this.#isPushDue) {
@@ -218,7 +221,7 @@ export class LineOutput {
     this.#end = 0
     const length = this.#sealer.seal(batch, end, body, sealed)
     const sent = sockets.send(this.#fd, sealed, 0, length)
-    if (sent === length) return
+    if (sent === length) return this.#sealer.prepare()
     if (sent === CLOSED) return this.#break()
     this.#rest ??= native.pin(RECORD_BYTES)
     this.#restAt = 0
@@ -332,8 +335,9 @@ export class LineInput {
   fill(): boolean {
     if (this.isClosed || this.#at < this.#contentEnd) return false
     const { bytes } = this.#input
+    this.#opener.prepare()
     if (this.#start === this.#end || this.#start + RECORD_BYTES > bytes.length) {
-      bytes.copyWithin(0, this.#start, this.#end)
+      if (this.#start < this.#end) bytes.copyWithin(0, this.#start, this.#end)
       this.#end -= this.#start
       this.#at = this.#contentEnd = this.#start = 0
     }

@@ -26,8 +26,8 @@ const PACKETS = 32
 const PACKET_BYTES = 8192
 /** Descriptors are limited. */
 const MOST_LINES = 256
-/** Polls of one line in a row, for some µs: as long as an answer takes between two hosts. */
-const POLLS = 64
+/** Polls of one line between two pauses. They take as long as an answer between near hosts. */
+const POLLS = 48
 /** One poll of the lines in so many also polls ZeroMQ, which takes longer. */
 const SELDOM = 16
 /** Up to so many lines are read one by one. To find out which ones have something would take longer. */
@@ -291,9 +291,8 @@ export class Lines implements Transport {
     if (this.#services !== undefined) this.#services.run = 0
     if (pair.early.size > 0 || this.#waiting?.proceed() !== true) return undefined
     const { header, body } = this.#packet
-    let left = POLLS
-    while (!input.next(pair.due, header, body)) {
-      if (left-- === 0) return undefined
+    for (let polls = 1; !input.next(pair.due, header, body); polls++) {
+      if (polls % POLLS === 0 && !this.#waiting.pause(polls / POLLS - 1)) return undefined
       input.fill()
     }
     pair.due = (pair.due + 1) >>> 0

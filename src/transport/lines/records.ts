@@ -56,6 +56,7 @@ class Direction {
   readonly #recordsPerKey: number
   #key: Buffer
   #number = 0
+  #isPrepared = false
 
   constructor(cipher: Cipher, secret: Uint8Array, from: number, to: number, recordsPerKey = RECORDS_PER_KEY) {
     this.#cipher = cipher
@@ -69,8 +70,10 @@ class Direction {
     this.#cipher.close()
   }
 
-  /** Begins the next record. */
-  protected next(): Cipher {
+  /** Sets key and nonce of the next record. A rank does that while it has time, so that the record takes less. */
+  prepare(): void {
+    if (this.#isPrepared) return
+    this.#isPrepared = true
     if (this.#number === this.#recordsPerKey) {
       const next = derived(this.#key, 'next')
       this.#key.fill(0)
@@ -79,6 +82,12 @@ class Direction {
       this.#cipher.setKey(next)
     }
     this.#cipher.begin(this.#number++)
+  }
+
+  /** Begins the next record. */
+  protected next(): Cipher {
+    this.prepare()
+    this.#isPrepared = false
     return this.#cipher
   }
 }

@@ -3,8 +3,8 @@
  *
  * Other processes can change this memory at any time. No access leaves the board, whatever they write there.
  */
+import { Destination } from '../../wire/body.ts'
 import { byteLengthOf, classNamed, type TypedArray } from '../../wire/types.ts'
-import { Destination } from './ring.ts'
 import { LINE, LINES, type BoardLayout } from './board-layout.ts'
 
 /** The memory of a board as this process sees it, and one array outside it in which this process prepares data. */

@@ -14,8 +14,8 @@ import { RingReader, RingWriter, type RingMemory } from './ring.ts'
 
 /** How many packets are delivered from one ring before the next ring has its turn. */
 const TURN = 64
-/** How often `next` polls. This takes some µs, as long as an answer of a rank whose code V8 has not compiled yet. */
-const POLLS = 1500
+/** How often `next` polls between two pauses. This takes as long as a quick answer. */
+const POLLS = 300
 
 /** One other rank: the ring to it and from it, the packets that wait for room, and its wake-up pipe. */
 export class LocalPeer implements FastPath {
@@ -69,7 +69,7 @@ export class LocalPeer implements FastPath {
     const reader = this.#reader
     const { waiting, packet } = this.#peers
     if (reader === undefined || !waiting.proceed()) return undefined
-    if (!reader.poll(POLLS)) return undefined
+    for (let pauses = 0; !reader.poll(POLLS); pauses++) if (!waiting.pause(pauses)) return undefined
     if (reader.read(packet.header, packet.body)) return packet
     this.#peers.lose(this, `its ring is broken: ${reader.fault}`, true)
     return undefined

@@ -6,9 +6,9 @@
  * records, each of whole cache lines: the 16 words of `wire/header`, then the body. The first word of a record stays zero until
  * the record is complete, so the consumer polls one word. If that is `WRAP`, the next record is at the start.
  */
-import { memoryOf, type Body, type Memory } from '../../wire/body.ts'
+import { Destination, memoryOf, type Body, type Memory } from '../../wire/body.ts'
 import { HEADER_BYTES, bodyBytes, leadingWord, readHeader, writeTrailingWords, type Header } from '../../wire/header.ts'
-import { byteLengthOf, bytesOf } from '../../wire/types.ts'
+import { byteLengthOf } from '../../wire/types.ts'
 
 const LINE = 64
 /** The byte at which the first record can begin. */
@@ -241,31 +241,5 @@ export class RingMemory {
     this.first = Math.max(START, this.end - EARLY)
     this.largestBody = largestBody(buffer.byteLength)
     if (this.largestBody < LINE) throw new RangeError(`a ring of ${buffer.byteLength} bytes is too small`)
-  }
-}
-
-/** For up to so many doubles, a loop is faster than a call of `set`. */
-const LOOP_DOUBLES = 8
-
-/** Shared memory into which this process copies arrays that others read. */
-export class Destination {
-  readonly #doubles: Float64Array
-  readonly #bytes: Uint8Array
-
-  constructor(memory: ArrayBuffer) {
-    this.#doubles = new Float64Array(memory)
-    this.#bytes = new Uint8Array(memory)
-  }
-
-  /** Copies an array to byte `at`, which is a multiple of an element's size. */
-  put(source: ArrayBufferView, at: number): void {
-    if (source instanceof Float64Array) {
-      if (source.length > LOOP_DOUBLES) return this.#doubles.set(source, at >> 3)
-      const index = at >> 3
-      // Backwards, because the reader polls the line in which the array begins.
-      for (let i = source.length - 1; i >= 0; i--) this.#doubles[index + i] = source[i] as number
-      return
-    }
-    this.#bytes.set(source instanceof Uint8Array ? source : bytesOf(source), at)
   }
 }

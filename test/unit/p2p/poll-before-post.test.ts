@@ -1,31 +1,35 @@
 import { expect } from 'chai'
 import { PollBeforePost } from '../../../src/p2p/waits.ts'
 
-/** How many of so many receives poll. */
-function pollsOf(polling: PollBeforePost, receives: number): number {
-  return Array.from({ length: receives }, () => polling.isWorthIt).filter(Boolean).length
+/** The program waits for so many receives, and does nothing else meanwhile. */
+function waitFor(polling: PollBeforePost, receives: number): void {
+  for (let left = receives; left > 0; left--) {
+    polling.posted()
+    polling.over()
+  }
 }
 
 describe('polling before a receive is posted', () => {
-  it('is worth while once a receive was waited for, but for one in 64', () => {
+  it('is worth while once the program has waited for four receives in a row', () => {
     const polling = new PollBeforePost()
-    expect(pollsOf(polling, 10)).to.equal(0)
-    polling.posted()
-    polling.over()
-    expect(pollsOf(polling, 640)).to.equal(630)
+    waitFor(polling, 3)
+    expect(polling.isWorthIt).to.equal(false)
+    waitFor(polling, 1)
+    expect(polling.isWorthIt).to.equal(true)
+    waitFor(polling, 1)
+    expect(polling.isWorthIt).to.equal(true)
   })
 
-  it('is not once something else began before the message came', () => {
+  it('is not once something else began before the message came, until it has waited for four again', () => {
     const polling = new PollBeforePost()
-    polling.posted()
-    polling.over()
+    waitFor(polling, 10)
     polling.posted()
     polling.interrupted()
     polling.over()
-    expect(pollsOf(polling, 200)).to.equal(0)
+    waitFor(polling, 3)
+    expect(polling.isWorthIt).to.equal(false)
     polling.interrupted()
-    polling.posted()
-    polling.over()
-    expect(pollsOf(polling, 64)).to.equal(63)
+    waitFor(polling, 1)
+    expect(polling.isWorthIt).to.equal(true)
   })
 })

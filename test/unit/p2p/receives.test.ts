@@ -1,17 +1,19 @@
 import { expect } from 'chai'
 import { isMpiError } from '../../../src/errors.ts'
+import { PostedReceive } from '../../../src/p2p/receive.ts'
 import type { FastPath, Packet } from '../../../src/transport/transport.ts'
 import { bodyOf } from '../../../src/wire/body.ts'
 import { ANY_SOURCE, ANY_TAG } from '../../../src/wire/types.ts'
-import { Header, Kind } from '../../../src/wire/header.ts'
+import { FLAG_NOTICE, Header, Kind } from '../../../src/wire/header.ts'
 import { rawCodeOf } from '../../../src/wire/payload.ts'
-import { PEER, RankWithPeer, TAG } from '../../support/scripted-peer.ts'
+import { PEER, RankWithPeer, TAG, scope } from '../../support/scripted-peer.ts'
 import { SilentTransport } from '../../support/silent-transport.ts'
 
 const FLOAT64 = rawCodeOf(new Float64Array(0)) as number
 const VALUES = Float64Array.of(1.5, 2.5, 3.5)
 const STATUS = { source: PEER, tag: 5, bytes: 24, count: 3, type: 'Float64Array' }
 const WINDOW = 4096
+const COLLECTIVE = { context: 1, signature: 77 }
 
 /** A fast path on which a test lays the packets that come. */
 class Path implements FastPath {
@@ -65,13 +67,22 @@ class Rank extends RankWithPeer<Transport> {
     return this.header({ kind: Kind.eager, tag: TAG, type: FLOAT64, bytes: 24, ...fields })
   }
 
-  /** The program has waited for a receive that was posted: from now on it polls. */
+  /** The program has waited for four receives that were posted: from now on it polls. */
   async warmed(): Promise<this> {
-    const received = this.receive()
-    this.message()
-    await received
+    for (let round = 0; round < 4; round++) {
+      const received = this.receive()
+      this.message()
+      await received
+    }
     expect(this.path.polls).to.equal(0)
+    this.path.sent.length = this.transport.listening.length = 0
     return this
+  }
+
+  /** Receives a message of a collective. */
+  collective(): Promise<unknown> {
+    const receive = new PostedReceive(COLLECTIVE.context, PEER, TAG, 'value', undefined, 77, scope, 'allreduce')
+    return this.endpoint.receiveForCollective(receive)
   }
 }
 
@@ -87,10 +98,10 @@ describe('a receive that polls', () => {
     const received = rank.receive()
     expect(rank.endpoint.isBusy).to.equal(false)
     expect(rank.endpoint.progress).to.be.greaterThan(progress)
-    expect(rank.transport.listening).to.deep.equal([true, false])
+    expect(rank.transport.listening).to.deep.equal([])
     expect(await received).to.deep.equal(VALUES)
     expect(rank.path.polls).to.equal(1)
-    expect(rank.endpoint.peers.get(PEER).messagesReceived).to.equal(2)
+    expect(rank.endpoint.peers.get(PEER).messagesReceived).to.equal(5)
   })
 
   it('fills memory, and tells by which tag it came', async () => {
@@ -110,8 +121,8 @@ describe('a receive that polls', () => {
     await rank.send(2)
     rank.path.isOpen = true
     await rank.send(3)
-    expect(rank.path.sent.map(({ sequence }) => sequence)).to.deep.equal([0, 2])
-    expect(rank.transport.sent.map(({ kind, sequence }) => [kind, sequence])).to.deep.equal([[Kind.eager, 1]])
+    expect(rank.path.sent.map(({ sequence }) => sequence)).to.deep.equal([1, 3])
+    expect(rank.transport.sent.map(({ kind, sequence }) => [kind, sequence])).to.deep.equal([[Kind.eager, 2]])
   })
 
   it('waits if another message comes, which stays for its receive', async () => {
@@ -145,13 +156,42 @@ describe('a receive that polls', () => {
 
   it('returns credit when half the window is owed', async () => {
     const rank = await warm()
-    for (let messages = 2; rank.path.sent.length === 0; messages++) {
+    for (let messages = 1; rank.path.sent.length === 0; messages++) {
       expect(messages).to.be.at.most(4)
       rank.lay()
       await rank.receive()
     }
     const [{ kind, credit, slots } = new Header()] = rank.path.sent
     expect([kind, credit, slots]).to.deep.equal([Kind.credit, 4 * (24 + 512), 4])
+  })
+
+  it('goes on polling after a receive whose message was here already', async () => {
+    const rank = await warm()
+    rank.message()
+    await rank.receive()
+    await rank.send(1)
+    rank.lay()
+    void rank.receive()
+    expect(rank.endpoint.isBusy).to.equal(false)
+  })
+
+  it('is that of a collective from the first call on', async () => {
+    const rank = new Rank()
+    rank.lay(COLLECTIVE)
+    const received = rank.collective()
+    expect(rank.endpoint.isBusy).to.equal(false)
+    expect(await received).to.deep.equal(VALUES)
+  })
+
+  it('does not take the message of another collective, and fails when it has heard of a disagreement', async () => {
+    const rank = new Rank()
+    rank.lay({ ...COLLECTIVE, signature: 78 })
+    const first = rank.collective().catch((error: unknown) => error)
+    rank.message({ ...COLLECTIVE, kind: Kind.mismatch, flags: FLAG_NOTICE })
+    const other = new Rank()
+    other.lay({ ...COLLECTIVE, kind: Kind.mismatch, flags: FLAG_NOTICE })
+    for (const error of [await first, await other.collective().catch((reason: unknown) => reason)])
+      expect(isMpiError(error) && error.code).to.equal('ERR_MISMATCH')
   })
 
   it('does not poll while something else waits, nor if its message is here, nor for any source, nor within a limit', async () => {

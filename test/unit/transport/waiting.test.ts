@@ -185,8 +185,27 @@ describe('waiting', () => {
   it('sleeps where others take most of the core: looks that were given away took long', async () => {
     const script = new Script({ spin: 1e9 })
     await script.asleepAfter(() => 2)
-    // Of each 2 ms at least 1.5 count; more than 8 are not tolerated.
-    expect(script.yields).to.be.within(2, 6)
+    // Of each 2 ms at least 1.5 count; more than 100 are not tolerated.
+    expect(script.yields).to.be.within(50, 70)
+    script.waiting.listen(false)
+  })
+
+  it('lets a caller that polls yield the core a few times, but not where others take most of it', async () => {
+    const script = new Script({ spin: 1e9 })
+    expect([0, 3, 4].map((pauses) => script.waiting.pause(pauses))).to.deep.equal([true, true, false])
+    expect(script.yields).to.equal(2)
+    await script.asleepAfter(() => 2)
+    expect(script.waiting.pause(0)).to.equal(false)
+    script.waiting.listen(false)
+  })
+
+  it('polls a companion before each time that it gives the core away, when processes outnumber cores', async () => {
+    const script = new Script({ oversubscribed: true })
+    let polls = 0
+    script.waiting.accompany({ poll: () => ++polls < 0, sleep: () => {}, wake: () => {} })
+    script.waiting.listen(true)
+    await script.asleep()
+    expect(polls).to.be.at.least(script.yields)
     script.waiting.listen(false)
   })
 

@@ -2,7 +2,7 @@ import { setImmediate } from 'node:timers/promises'
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import { expect } from 'chai'
-import { Destination } from '../../../src/transport/shared-memory/ring.ts'
+import { Destination } from '../../../src/wire/body.ts'
 
 const SOURCES = [
   new Float64Array(8).fill(0.5),
