@@ -15,48 +15,83 @@ import { broadcast, broadcastInto } from './broadcast.ts'
 import { copyValue, type Channel } from './channel.ts'
 import { gather } from './gather.ts'
 import type { Op } from './op.ts'
+import { othersOf } from './patterns.ts'
 import { allreduce, allreduceInto, foldArrivals, reduceScatterLinear, type FoldInPlace } from './reduce.ts'
 
 /** Some ranks of a channel, as a channel of their own. Their ranks are their places in the list. */
-function partOf(whole: Channel, ranks: readonly number[]): Channel {
-  const rankOf = (index: number): number => ranks[index] as number
-  return {
-    rank: ranks.indexOf(whole.rank),
-    size: ranks.length,
-    scratch: whole.scratch,
-    codec: whole.codec,
-    send: (value, destination) => whole.send(value, rankOf(destination)),
-    receive: (source) => whole.receive(rankOf(source)),
-    receiveInto: (target, source) => whole.receiveInto(target, rankOf(source)),
+class Subchannel implements Channel {
+  readonly rank: number
+  readonly size: number
+  readonly scratch: Channel['scratch']
+  readonly codec: Channel['codec']
+  readonly #whole: Channel
+  readonly #ranks: readonly number[]
+
+  constructor(whole: Channel, ranks: readonly number[]) {
+    this.rank = ranks.indexOf(whole.rank)
+    this.size = ranks.length
+    this.scratch = whole.scratch
+    this.codec = whole.codec
+    this.#whole = whole
+    this.#ranks = ranks
+  }
+
+  send(value: unknown, destination: number): Promise<void> {
+    return this.#whole.send(value, this.#ranks[destination] as number)
+  }
+
+  receive(source: number): Promise<unknown> {
+    return this.#whole.receive(this.#ranks[source] as number)
+  }
+
+  receiveInto(target: TypedArray, source: number): Promise<void> {
+    return this.#whole.receiveInto(target, this.#ranks[source] as number)
   }
 }
 
-type HostGroups = ReturnType<typeof partsOf>
+/** Which ranks share a host. A communicator finds that out once, because it takes a step for each rank. */
+class Hosts {
+  /** The ranks of each host. */
+  readonly groups: number[][] = []
+  /** For each rank, the index of its group. */
+  readonly #groupOf: readonly number[]
+  readonly #firsts: readonly number[]
 
-/** The root leads its host, and the first rank all others. */
-function partsOf(channel: Channel, hosts: readonly number[], root = 0) {
-  const groups = [...new Set(hosts)].map((host) => [...hosts.keys()].filter((rank) => hosts[rank] === host))
-  const leaders = groups.map((group) => (group.includes(root) ? root : (group[0] as number)))
-  const own = groups.findIndex((group) => group.includes(channel.rank))
-  const [group, leader] = [groups[own] as number[], leaders[own] as number]
-  return {
-    /** The ranks of each host. */
-    groups,
-    /** This host, and the rank of its leader there. */
-    local: partOf(channel, group),
-    leader: group.indexOf(leader),
-    /** The leaders of all hosts, on each of them, and the rank of the root there. */
-    leaders: channel.rank === leader ? partOf(channel, leaders) : undefined,
-    top: leaders.indexOf(root),
+  /** @param hosts the host of each rank, as a number */
+  constructor(hosts: readonly number[]) {
+    const indexes = new Map([...new Set(hosts)].map((host, index) => [host, index]))
+    this.#groupOf = hosts.map((host) => indexes.get(host) as number)
+    for (const [rank, index] of this.#groupOf.entries()) (this.groups[index] ??= []).push(rank)
+    this.#firsts = this.groups.map(([first = 0]) => first)
+  }
+
+  /** The root leads its host, and the first rank all others. */
+  partsOf(channel: Channel, root = 0) {
+    const { groups } = this
+    const [own, top] = [this.#groupOf[channel.rank] as number, this.#groupOf[root] as number]
+    const leaders = root === 0 ? this.#firsts : this.#firsts.with(top, root)
+    const [group, leader] = [groups[own] as number[], leaders[own] as number]
+    return {
+      groups,
+      /** This host, and the rank of its leader there. */
+      local: new Subchannel(channel, group),
+      leader: group.indexOf(leader),
+      /** The leaders of all hosts, on each of them, and the rank of the root there. */
+      leaders: channel.rank === leader ? new Subchannel(channel, leaders) : undefined,
+      top,
+    }
   }
 }
+
+type HostGroups = ReturnType<Hosts['partsOf']>
 
 /**
  * The collectives for ranks on several hosts, some of which have several ranks.
  *
- * @param hosts the host of each rank, as a number
+ * @param numbers the host of each rank
  */
-export function collectivesByHosts(hosts: readonly number[]) {
+export function collectivesByHosts(numbers: readonly number[]) {
+  const hosts = new Hosts(numbers)
   const fold = foldByHosts(hosts)
   return {
     allreduce: <T>(channel: Channel, value: T, op: Op<T>): Promise<T> => allreduce(channel, value, op, fold),
@@ -65,26 +100,26 @@ export function collectivesByHosts(hosts: readonly number[]) {
       allreduceInto(channel, target, op, fold),
 
     barrier(channel: Channel): Promise<void> {
-      return meet(partsOf(channel, hosts))
+      return meet(hosts.partsOf(channel))
     },
 
     broadcast<T>(channel: Channel, value: T | undefined, root: number): Promise<T> {
-      return handDown(partsOf(channel, hosts, root), channel.rank === root ? copyValue(channel, value) : undefined)
+      return handDown(hosts.partsOf(channel, root), channel.rank === root ? copyValue(channel, value) : undefined)
     },
 
     broadcastInto(channel: Channel, target: TypedArray, root: number): Promise<void> {
       checkArray('target', target)
-      return handDownInto(partsOf(channel, hosts, root), target)
+      return handDownInto(hosts.partsOf(channel, root), target)
     },
 
     allgather<T>(channel: Channel, value: T, cut?: Cut): Promise<T[]> {
       checkRows(cut, value)
-      return collect(partsOf(channel, hosts), copyValue(channel, value))
+      return collect(hosts.partsOf(channel), copyValue(channel, value))
     },
 
     allgatherInto(channel: Channel, target: TypedArray, value: TypedArray, cut?: Cut): Promise<void> {
       const blocks = checkBlocks(channel, target, value, cut)
-      return collect(partsOf(channel, hosts), value).then((values) => {
+      return collect(hosts.partsOf(channel), value).then((values) => {
         for (const [rank, block] of blocks.entries()) place(block, values[rank], 'allgatherInto')
       })
     },
@@ -98,25 +133,27 @@ const BLOCKS_BYTES = 32 * 1024
  * Folds the arrays of each host, and then the results. Undefined if that would be another order than that of fold-order.ts: the hosts must
  * have 2, 4, 8, … ranks each, host by host. The last one may have fewer.
  */
-function foldByHosts(hosts: readonly number[]): FoldInPlace | undefined {
-  const width = hosts.lastIndexOf(hosts[0] as number) + 1
-  const areRuns = hosts.every((host, rank) => host === hosts[rank - (rank % width)])
-  if (!areRuns || new Set(hosts).size < hosts.length / width || (width & (width - 1)) !== 0) return undefined
+function foldByHosts(hosts: Hosts): FoldInPlace | undefined {
+  const width = hosts.groups[0]?.length ?? 1
+  const isRun = (group: readonly number[], host: number): boolean =>
+    group.length <= width && group.every((rank, index) => rank === host * width + index)
+  if (!hosts.groups.every(isRun) || (width & (width - 1)) !== 0) return undefined
   return async (channel, work, kernel, op) => {
-    const { groups, local, leaders } = partsOf(channel, hosts)
-    if (hosts.length % width === 0 && work.byteLength >= BLOCKS_BYTES) {
+    const { groups, local, leaders } = hosts.partsOf(channel)
+    if (channel.size % width === 0 && work.byteLength >= BLOCKS_BYTES) {
       const partition = balanced(work.length, width)
       const others = groups.map((group) => group[local.rank] as number)
       await reduceScatterLinear(local, work, kernel, partition)
-      await allreduceInto(partOf(channel, others), blockOf(work, partition, local.rank), op)
+      await allreduceInto(new Subchannel(channel, others), blockOf(work, partition, local.rank), op)
       return allgatherBlocks(local, blocksOf(work, partition))
     }
-    if (leaders === undefined) await local.send(work, 0)
-    else {
-      await foldArrivals(local, work, kernel)
-      await allreduceInto(leaders, work, op)
+    if (leaders === undefined) {
+      await local.send(work, 0)
+      return local.receiveInto(work, 0)
     }
-    return broadcastInto(local, work, 0)
+    await foldArrivals(local, work, kernel)
+    await allreduceInto(leaders, work, op)
+    await Promise.all(othersOf(local).map((rank) => local.send(work, rank)))
   }
 }
 

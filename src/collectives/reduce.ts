@@ -118,7 +118,8 @@ function inPlace(
 function foldFor({ size, algorithms }: Channel, bytes: number): FoldInPlace | undefined {
   const algorithm = select('allreduce', { size, bytes }, algorithms)
   if (algorithm === 'blocks') return allreduceBlocks
-  return algorithm === 'recursiveDoubling' && size === 2 ? allreducePair : undefined
+  if (algorithm === 'linear') return allreduceLinearInto
+  return size === 2 ? allreducePair : undefined
 }
 
 /** Throws at once if no message carries the value. */
@@ -153,6 +154,12 @@ function knownBytes(value: unknown, op: AnyOp): number {
  */
 export async function allreduceLinear(channel: Channel, value: unknown, combine: Combine): Promise<unknown> {
   return foldInOrder(await swapWithAll(channel, value), combine)
+}
+
+/** The same in place. */
+function allreduceLinearInto(channel: Channel, target: TypedArray, kernel: Kernel): Promise<void> {
+  const sends = othersOf(channel).map((peer) => channel.send(target, peer))
+  return foldArrivals(channel, target, kernel, sends)
 }
 
 /**

@@ -129,7 +129,7 @@ describe('an operator that throws', () => {
     expect(() => reduceScatter(silent, new Float64Array(2) as never, Op.band)).to.throw(TypeError, 'Op.band takes integers') // prettier-ignore
   })
   it('a built-in one that meets two types ends on every rank', async () => {
-    const ends = await onNetwork(6, (channel) =>
+    const ends = await onNetwork(9, (channel) =>
       allreduce<number | bigint>(channel, channel.rank === 3 ? 1n : 1, Op.sum).then(
         () => 'resolved',
         (error: unknown) => (error as Error).message,
