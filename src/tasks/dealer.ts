@@ -6,13 +6,13 @@
  * together.
  *
  * No call waits at a worker while another one is free. A worker gets a work when it has a free place. If it runs several tasks at once, it
- * gets the next one when the latest one has returned a promise, because a task that computes would keep the next one from starting. If it
- * runs one, and that is short, it gets further calls early, so that it need not wait for them. But as long as it has not begun such a call,
- * another worker that is free gets it instead.
+ * gets the next one when the latest one has returned a promise, because a task that computes would keep the next one from starting. If a
+ * worker will soon be ready for the next call, it gets further calls early, so that it need not wait for them. But as long as it has not
+ * begun such a call, another worker that is free gets it instead.
  */
-import { setMaxListeners } from 'node:events'
 import { MpiError } from '../errors.ts'
-import { nameValue, reviveThrown, type Thrown } from './thrown.ts'
+import { nameValue, reviveThrown } from './thrown.ts'
+import { onAbort, type Reply, type Source, type Work, type Worker } from './work.ts'
 
 /** Milliseconds for the items of a map that travel together, and for the few towards the end. */
 const PIECE_TIME = 4
@@ -22,126 +22,22 @@ const GROWTH = 8
 const MOST_ITEMS = 65_536
 /** A worker gets further calls early if it probably needs at most so many milliseconds for them, and at least so many for each. */
 const [SHORT, LEAST_PACE] = [1, 0.02]
+/** The numbers of a worker's pieces begin again after this one. */
+const LAST_ID = 2 ** 30
 /** Milliseconds that a task has to end after it was given up. */
 const GRACE = 250
 /** A worker with such a task and others is asked every so many milliseconds whether it reacts, and has to answer one of so many times. */
 const [STEP, STEPS] = [1000, 5]
 
-/** Work for a worker. */
-export interface Piece {
-  readonly task: string
-  /** Each item is a list of arguments; else each is the one argument. */
-  readonly isCall: boolean
-  readonly items: readonly unknown[]
-}
-
-/** The results of the next items of a piece, which took `time` ms. */
-export interface Reply {
-  readonly results: readonly unknown[]
-  readonly time: number
-  /** The error of the item after them, if it has thrown one. */
-  readonly thrown: Thrown | undefined
-  /** The worker does no more for this piece. It may have left items. */
-  readonly isLast: boolean
-  /** The worker has done enough or has grown too large, and wants to be replaced. */
-  readonly isFull?: boolean
-}
-
-export interface Worker {
-  /** For messages: `rank 3`. */
-  readonly name: string
-  /** It runs in the process that calls the tasks. So it works only if no other worker is left, on what has ended none. */
-  readonly isCaller: boolean
-  readonly places: number
-  /** It tells what a call holds that it has not begun. The program may have changed its own arguments. */
-  readonly keepsItems?: boolean
-  /** It has one place, may get further calls early, and begins them by itself. */
-  readonly takesEarly?: boolean
-  /**
-   * Gives it a piece. Throws when a message cannot carry the items.
-   * @param place a free one; undefined: early. Then it returns false if there is no room for the items
-   * @param isLimited the piece may be given up
-   */
-  send(place: number | undefined, piece: Piece, isLimited: boolean): boolean
-  /** Takes such a call back, by its place among them. Returns its items, or undefined if the worker has begun it. */
-  recall?(index: number): Piece['items'] | undefined
-  /** Nobody needs the items of the piece that have not started. */
-  leave?(place: number): void
-  /** Asks for a sign of life, which `heard` gets. */
-  ask?(): void
-  /** Ends it, and replaces it. Without that, a task that was given up keeps its worker. */
-  end?(): void
-}
-
-/** The calls of a task, or a map. */
-export interface Source {
-  readonly task: string
-  readonly isCall: boolean
-  readonly options: {
-    /** Items that travel together; undefined: as many as take `PIECE_TIME`. */
-    readonly chunkSize?: number | undefined
-    /** Milliseconds for each item, from its start. */
-    readonly timeout?: number | undefined
-    /** Gives up the items that run, also when the map is over. */
-    readonly signal?: AbortSignal | undefined
-  }
-  /** Items of the latest work. */
-  size: number
-  /** Items that are still to come; Infinity: unknown. */
-  readonly remaining: number
-  /** It is a map that has ended early. Items that have not started never do. */
-  readonly isOver: boolean
-  /** The next work, if there is one now. */
-  next(most: number): Work | undefined
-}
-
-/** A call, or items of a map that travel together. */
-export class Work {
-  readonly source: Source
-  /** Of a call, the one item is the list of its arguments. */
-  items: readonly unknown[]
-  /** How often it may run again because its worker has died. */
-  readonly retries: number
-  /** Gets the results of the items from the number `from` on. */
-  readonly resolve: (results: readonly unknown[], from: number) => void
-  readonly reject: (error: unknown) => void
-  /** It may be given up. */
-  isLimited = true
-  done = 0
-  deaths = 0
-  /** When a worker got it early; 0 if it is with none. */
-  givenAt = 0
-  /** Nobody waits for it any more. It is counted as failed. */
-  isOver = false
-  worker: Worker | undefined
-  /** It still runs though it was given up some time ago. */
-  isOverdue = false
-  /** Ends an item of a map that takes too long. */
-  timer: NodeJS.Timeout | undefined
-  forgetSignal: (() => void) | undefined
-
-  constructor(source: Source, items: Work['items'], retries: number, resolve: Work['resolve'], reject: Work['reject']) {
-    this.source = source
-    this.items = items
-    this.retries = retries
-    this.resolve = resolve
-    this.reject = reject
-  }
-
-  /** Items for which somebody waits. */
-  get left(): number {
-    return this.isOver ? 0 : this.items.length - this.done
-  }
-}
-
 class WorkerState {
   readonly worker: Worker
-  /** By their places. */
+  /** By their numbers. */
   readonly works = new Map<number, Work>()
   /** The latest work, until its task ends or returns a promise. */
   starting: Work | undefined
-  /** The calls that it runs after the present one. */
+  /** The calls that it begins after that one. */
   readonly early: Work[] = []
+  latestId = 0
   isClosing = false
   /** Questions since the latest sign of life. */
   unanswered = 0
@@ -154,6 +50,27 @@ class WorkerState {
   /** Tasks that it may get. */
   get room(): number {
     return this.isClosing ? 0 : this.worker.places - this.works.size
+  }
+
+  get takesEarly(): boolean {
+    const { takesEarly, places } = this.worker
+    if (takesEarly !== true || this.isClosing || this.starting?.source.isCall !== true) return false
+    // With one place, each call begins when the one before has ended. With several, it does not wait for that.
+    return places === 1 || this.early.length < this.room
+  }
+
+  /** The worker has begun this early call, and so all before it. */
+  reach(id: number): void {
+    for (let left = this.early.findIndex((work) => work.id === id); left >= 0; left--) this.beginNext()
+  }
+
+  /** The worker begins its next early call now, if it has one. */
+  beginNext(): void {
+    const next = this.early.shift()
+    this.starting = next
+    if (next === undefined) return
+    next.worker = this.worker
+    this.works.set(next.id, next)
   }
 
   get overdue(): number {
@@ -172,6 +89,8 @@ export class Dealer {
   readonly #again = new Set<Work>()
   /** Milliseconds for one item of each task. */
   readonly #pace = new Map<string, number>()
+  /** Milliseconds for which a call of each task keeps its worker from beginning the next one. */
+  readonly #delay = new Map<string, number>()
   /** For each call and map that the program waits for: ends it with an error. */
   readonly #waiting = new Set<(error: unknown) => void>()
   readonly #alive: NodeJS.Timeout | undefined
@@ -310,12 +229,11 @@ export class Dealer {
 
   /** Returns false if the worker has begun it. */
   #takeBack(state: WorkerState, work: Work): boolean {
-    const index = state.early.indexOf(work)
-    const items = state.worker.recall?.(index)
+    const items = state.worker.recall?.(work.id)
     if (items === undefined) return false
     work.items = items
     work.givenAt = 0
-    state.early.splice(index, 1)
+    state.early.splice(state.early.indexOf(work), 1)
     return true
   }
 
@@ -331,13 +249,13 @@ export class Dealer {
     if (source?.isCall !== true) return false
     let [first, least]: [WorkerState | undefined, number] = [undefined, SHORT]
     for (const state of this.#workers.values()) {
-      const [present] = state.works.values()
-      if (state.worker.takesEarly !== true || state.isClosing || present?.source.isCall !== true) continue
-      const time = Math.max(this.#pace.get(present.source.task) ?? Infinity, LEAST_PACE) * (state.early.length + 1)
+      if (!state.takesEarly) continue
+      const delay = this.#delay.get(state.starting?.source.task ?? '') ?? Infinity
+      const time = Math.max(delay, LEAST_PACE) * (state.early.length + 1)
       if (time <= least) [first, least] = [state, time]
     }
     const work = first && (this.#recall(now - PIECE_TIME) ?? this.#next(first.worker))
-    if (first === undefined || work === undefined || !this.#send(first.worker, undefined, work)) return false
+    if (first === undefined || work === undefined || !this.#send(first, work, true)) return false
     work.givenAt = performance.now()
     first.early.push(work)
     return true
@@ -381,12 +299,15 @@ export class Dealer {
   }
 
   /** Returns false if a message cannot carry the items. Then the work has failed. Also if there is no room for an early one, which waits. */
-  #send(worker: Worker, place: number | undefined, work: Work): boolean {
+  #send(state: WorkerState, work: Work, isEarly: boolean): boolean {
     const { source, items, done, isLimited } = work
     const { task, isCall } = source
     const piece = { task, isCall, items: done === 0 ? items : items.slice(done) }
+    do state.latestId = (state.latestId % LAST_ID) + 1
+    while (state.works.has(state.latestId))
+    work.id = state.latestId
     try {
-      const isSent = worker.send(place, piece, isLimited)
+      const isSent = state.worker.send(work.id, piece, isLimited, isEarly)
       if (!isSent) this.#again.add(work)
       return isSent
     } catch (error) {
@@ -398,11 +319,9 @@ export class Dealer {
   #start(state: WorkerState, work: Work): void {
     const { worker, works } = state
     const { options } = work.source
-    let place = 0
-    while (works.has(place)) place++
-    if (!this.#send(worker, place, work)) return
+    if (!this.#send(state, work, false)) return
     work.worker = worker
-    works.set(place, work)
+    works.set(work.id, work)
     state.starting = work
     this.#workers.delete(worker)
     this.#workers.set(worker, state)
@@ -431,11 +350,14 @@ export class Dealer {
     work.reject(error)
   }
 
-  started(worker: Worker, isFull = false): void {
+  /** The task of a piece has returned a promise, `time` ms after it began. */
+  started(worker: Worker, id: number, time: number, isFull = false): void {
     const state = this.heard(worker)
     if (state === undefined) return
-    state.starting = undefined
+    state.reach(id)
+    if (state.starting?.id === id) this.#goOn(state, state.starting, time)
     state.isClosing ||= isFull
+    if (state.isClosing) this.#takeAllBack(state)
     this.#deal()
   }
 
@@ -445,14 +367,13 @@ export class Dealer {
     return state
   }
 
-  replied(worker: Worker, place: number, { results, time, thrown, isLast, isFull = false }: Reply): void {
+  replied(worker: Worker, id: number, { results, time, thrown, isLast, isFull = false }: Reply): void {
     const state = this.heard(worker)
-    const work = state?.works.get(place)
+    if (state?.works.has(id) === false) state.reach(id)
+    const work = state?.works.get(id)
     if (state === undefined || work === undefined) return
     const { done, isOver } = work
-    const { task } = work.source
-    const pace = time / results.length
-    if (results.length > 0) this.#pace.set(task, Math.max(pace, (pace + (this.#pace.get(task) ?? pace)) / 2))
+    if (results.length > 0) noteTime(this.#pace, work.source.task, time / results.length)
     work.done += results.length
     if (!isOver) this.#done += results.length
     if (thrown !== undefined && !isOver) {
@@ -461,11 +382,9 @@ export class Dealer {
     }
     state.isClosing ||= isFull
     if (isLast) {
-      state.works.delete(place)
-      if (state.starting === work) state.starting = undefined
+      state.works.delete(id)
       this.#release(work)
-      this.#beginNext(state)
-      if (state.isClosing) this.#takeAllBack(state)
+      if (state.starting === work) this.#goOn(state, work, time)
       this.#judge(state)
       // The worker goes on while the program gets the results.
       this.#deal()
@@ -473,13 +392,10 @@ export class Dealer {
     if (results.length > 0 && !isOver) work.resolve(results, done)
   }
 
-  /** The worker begins its next call now, if it has one. */
-  #beginNext(state: WorkerState): void {
-    const next = state.early.shift()
-    if (next === undefined) return
-    state.starting = next
-    next.worker = state.worker
-    state.works.set(0, next)
+  /** The latest work of a worker has kept it for `time` ms. Now it can begin the next one. */
+  #goOn(state: WorkerState, { source }: Work, time: number): void {
+    if (source.isCall) noteTime(this.#delay, source.task, time)
+    state.beginNext()
   }
 
   /** Its worker does no more for the work. The rest of it waits for another one. */
@@ -501,9 +417,9 @@ export class Dealer {
   drop(source: Source): void {
     for (const work of this.#again) if (work.source === source) this.giveUp(work)
     for (const { worker, works } of this.#workers.values())
-      for (const [place, work] of works) {
+      for (const work of works.values()) {
         if (work.source !== source) continue
-        if (work.items.length - work.done > 1) worker.leave?.(place)
+        if (work.items.length - work.done > 1) worker.leave?.(work.id)
         // It does not keep the program alive.
         work.timer?.unref()
       }
@@ -513,8 +429,12 @@ export class Dealer {
   giveUp(work: Work): void {
     const { isOver } = work
     this.#again.delete(work)
-    for (const state of this.#workers.values())
-      if (state.early.includes(work) && !this.#takeBack(state, work)) work.worker = state.worker
+    for (const state of this.#workers.values()) {
+      if (!state.early.includes(work) || this.#takeBack(state, work)) continue
+      work.worker = state.worker
+      // The worker may never tell that it has begun. With one place, its reply to the call before is on its way.
+      if (state.worker.places > 1) state.reach(work.id)
+    }
     const { worker } = work
     this.#abandon(work)
     if (worker?.end === undefined || isOver) return
@@ -523,6 +443,7 @@ export class Dealer {
       if (state === undefined || work.worker !== worker) return
       work.isOverdue = true
       this.#judge(state)
+      this.#deal()
     }
     // If this process was busy, the reply may have arrived meanwhile.
     setTimeout(() => setImmediate(check), GRACE).unref()
@@ -532,6 +453,7 @@ export class Dealer {
   #judge(state: WorkerState): void {
     const { works, overdue, worker } = state
     if (overdue > 0 && 2 * overdue >= worker.places) state.isClosing = true
+    if (state.isClosing) this.#takeAllBack(state)
     if (overdue === works.size && (overdue > 0 || state.isClosing)) this.#end(state, 'was ended')
     else if (overdue > 0) this.#watch(state)
   }
@@ -556,17 +478,19 @@ export class Dealer {
     worker.end?.()
   }
 
-  /** @param hasBegun false if it had not begun its latest work yet. `value` is what that holds, if the worker `keepsItems` */
-  died(worker: Worker, how: string, hasBegun = true, value?: unknown): void {
+  /** @param hasBegun false if it had not begun its latest work yet. A worker that `keepsItems` is asked for that */
+  died(worker: Worker, how: string, hasBegun = true): void {
     const state = this.#workers.get(worker)
     if (state === undefined) return
     this.#workers.delete(worker)
     clearInterval(state.watch)
-    if (value !== undefined && state.starting?.source.isCall === true) state.starting.items = [value]
+    const { starting } = state
     this.#takeAllBack(state)
-    for (const work of state.early) state.works.set(-state.works.size, work)
-    for (const work of state.works.values()) {
-      const isLost = !work.isOver && (hasBegun || work !== state.starting)
+    const items = starting && worker.recall?.(starting.id)
+    if (items !== undefined && starting?.source.isCall === true) starting.items = items
+    const unbegun = items !== undefined || !hasBegun ? starting : undefined
+    for (const work of [...state.works.values(), ...state.early]) {
+      const isLost = !work.isOver && work !== unbegun
       if (isLost && ++work.deaths > work.retries) {
         const { task } = work.source
         const tries = work.deaths === 1 ? '' : `, the last of ${work.deaths} attempts`
@@ -579,10 +503,7 @@ export class Dealer {
   }
 }
 
-/** Calls back when the signal is aborted. Returns the function that ends this. */
-export function onAbort(signal: AbortSignal, callback: () => void): () => void {
-  // Node warns of more than ten listeners, because they may be forgotten. Each call removes its own.
-  setMaxListeners(0, signal)
-  signal.addEventListener('abort', callback)
-  return () => signal.removeEventListener('abort', callback)
+/** The estimate of a task's time rises at once, and falls slowly. */
+function noteTime(times: Map<string, number>, task: string, time: number): void {
+  times.set(task, Math.max(time, (time + (times.get(task) ?? time)) / 2))
 }

@@ -14,8 +14,8 @@ import { memoryOf, type Memory } from '../wire/body.ts'
 import { codec, encodeRecord, HEAD_BYTES as RECORD_HEAD, recordsIn, unpackItem, type Encoded } from './values.ts'
 
 /**
- * The topics of messages. In brackets: its number, and its value. The first six belong to a place of the rank. If that has only one, it is
- * the number of a piece instead, see `sendPiece`.
+ * The topics of messages. In brackets: its number, and its value. The first seven belong to a piece, whose id they have. The id is
+ * negative unless the piece is an offer, see `offer`.
  */
 export const Topic = Object.freeze({
   /** To a rank: a call. [its task, as `loaded` counts them; a list of its arguments] */
@@ -28,14 +28,14 @@ export const Topic = Object.freeze({
   last: 3,
   /** The reply of a piece that goes on. [; a `Reply`] */
   reply: 4,
-  /** To a rank: the items at this place that have not started are not needed. */
-  leave: 5,
+  /** Its task has returned a promise, and so have those before it. [the milliseconds until then; whether the rank wants to be replaced] */
+  awaits: 5,
+  /** To a rank: the items that have not started are not needed. */
+  leave: 6,
   /** Answer that you react. */
-  ask: 6,
-  reacts: 7,
-  end: 8,
-  /** From a rank: its latest task has returned a promise. [1 if the rank wants to be replaced] */
-  awaits: 9,
+  ask: 7,
+  reacts: 8,
+  end: 9,
   /** It has the module. [; the names of the tasks, and the offer of a file] */
   loaded: 10,
   /** The module has thrown. [; a `Thrown`] */
@@ -64,35 +64,29 @@ export function writeTo(socket: Socket, bytes: Buffer, length = bytes.length): v
   if (written < length) socket.write(Buffer.from(bytes.subarray(written, length)))
 }
 
-/** Five numbers: kind, place, number, and of the value its type and the bytes that follow. Type -1 - n: it is in room n of the file. */
+/** Five numbers: kind, id, number, and of the value its type and the bytes that follow. Type -1 - n: it is in room n of the file. */
 const HEAD_BYTES = 40
 /** A room is for one value. It begins behind a page. */
 const ROOM = 2 ** 40
 const VALUE_AT = 4096
 /** If no room is free, a value goes through the stream. The memory of the first rooms is kept. */
 const [ROOMS, KEPT_ROOMS] = [64, 16]
-/** Pieces that a rank with one place may have at once, and the last number before they begin at 1 again. */
-const [PIECES, LAST_PIECE] = [128, 2 ** 30]
-/** In the first page: for each room whether it is full, and the numbers of the latest pieces, until somebody has taken them. */
+/** Pieces that may be on offer at once. */
+const PIECES = 128
+/** In the first page: for each room whether it is full, and the ids of the latest pieces, until somebody has taken them. */
 const [FULL, OFFERS] = [VALUE_AT / 8, VALUE_AT / 8 + ROOMS]
 /** Both sides map the beginning of each room, because to copy there takes a third of the time of a read or write. */
 const WINDOW = 4 * 2 ** 20
 /** The windows of connections that have ended. Their addresses cannot be given back. */
 const free: ArrayBuffer[] = []
 
-/** A piece for a rank with one place: its number, and its value or the room where that is. */
-export interface SentPiece {
-  readonly piece: number
-  readonly item: Encoded
-}
-
 /** The next message overwrites the bytes. */
 export type WriteBytes = (bytes: Buffer, length: number) => void
-type OnMessage = (kind: number, place: number, number: number, value: () => unknown) => void
+type OnMessage = (kind: number, id: number, number: number, value: () => unknown) => void
 
 export class PoolConnection {
-  /** The number of the latest piece. */
-  #latest = 0
+  /** The pieces that were offered and are not done: their values, or the rooms where these are. */
+  readonly #offers = new Map<number, Encoded>()
   readonly #write: WriteBytes
   readonly #onMessage: OnMessage
   /** The file, as soon as both have it open. */
@@ -121,45 +115,49 @@ export class PoolConnection {
   }
 
   /** True for the first that takes this piece: the rank to run it, or the pool to have it back. */
-  take(piece: number): boolean {
-    return Atomics.compareExchange(this.#window(0).words, OFFERS + (piece % PIECES), piece, 0) === piece
+  take(id: number): boolean {
+    return Atomics.compareExchange(this.#window(0).words, OFFERS + (id % PIECES), id, 0) === id
   }
 
   /**
-   * Sends a piece to a rank with one place. Throws when a message cannot carry the value.
-   * @param isEarly the rank begins it after the present one. Returns undefined if there is no room for a large value
+   * Sends a piece that the pool may take back until the rank has begun it. Throws when a message cannot carry the value.
+   * @param isEarly other pieces may be on offer. Returns false if there is no room for this one
    */
-  sendPiece(kind: number, task: number, value: unknown, isEarly: boolean): SentPiece | undefined {
+  offer(kind: number, id: number, task: number, value: unknown, isEarly: boolean): boolean {
+    const { words } = this.#window(0)
+    const word = OFFERS + (id % PIECES)
+    if (isEarly && Atomics.load(words, word) !== 0) return false
     const record = encodeRecord(value)
     const isLarge = record.length >= LARGE
     const stored = isLarge ? this.#store(record) : undefined
-    if (isEarly && isLarge && stored === undefined) return undefined
-    const { words } = this.#window(0)
-    do this.#latest = (this.#latest % LAST_PIECE) + 1
-    while (Atomics.compareExchange(words, OFFERS + (this.#latest % PIECES), 0, this.#latest) !== 0)
+    if (isEarly && isLarge && stored === undefined) return false
     const item = stored ?? { ...record, pieces: [Buffer.concat(record.pieces)] }
-    this.#post(kind, this.#latest, task, item)
-    return { piece: this.#latest, item }
+    this.#offers.set(id, item)
+    Atomics.store(words, word, id)
+    this.#post(kind, id, task, item)
+    return true
   }
 
-  /** Takes a piece back. Returns its value, or undefined if the rank has begun it. */
-  recall({ piece, item }: SentPiece): unknown {
-    if (!this.take(piece)) return undefined
+  /** Takes an offer back. Returns its value, or undefined if the rank has begun it. */
+  recall(id: number): unknown {
+    const item = this.#offers.get(id)
+    if (item === undefined || !this.take(id)) return undefined
+    this.#offers.delete(id)
     return item.type < 0 ? this.#load(-1 - item.type) : unpackItem(item)
   }
 
   /** Throws when a message cannot carry the value. */
-  send(kind: number, place = 0, number = 0, value?: unknown): void {
+  send(kind: number, id = 0, number = 0, value?: unknown): void {
     const record = encodeRecord(value)
     const mayStore = record.length >= LARGE && this.file !== undefined && kind <= Topic.last
-    this.#post(kind, place, number, (mayStore ? this.#store(record) : undefined) ?? record)
+    this.#post(kind, id, number, (mayStore ? this.#store(record) : undefined) ?? record)
   }
 
-  #post(kind: number, place: number, number: number, { type, length, pieces }: Encoded): void {
+  #post(kind: number, id: number, number: number, { type, length, pieces }: Encoded): void {
     const size = length - RECORD_HEAD
     const bytes = HEAD_BYTES + size > LARGE ? Buffer.allocUnsafeSlow(HEAD_BYTES + size) : this.#bytes
     let at = 0
-    for (const word of [kind, place, number, type, size]) at = bytes.writeDoubleLE(word, at)
+    for (const word of [kind, id, number, type, size]) at = bytes.writeDoubleLE(word, at)
     for (const piece of pieces) {
       bytes.set(piece, at)
       at += piece.length
@@ -182,13 +180,14 @@ export class PoolConnection {
       this.#wanted += size
       if (length - at < this.#wanted) break
       const kind = bytes.readDoubleLE(at)
-      const place = bytes.readDoubleLE(at + 8)
+      const id = bytes.readDoubleLE(at + 8)
       const number = bytes.readDoubleLE(at + 16)
       const type = bytes.readDoubleLE(at + 24)
       const body = { bytes, offset: at + HEAD_BYTES, owned: false, memory: undefined }
       at += this.#wanted
       const value = type < 0 ? undefined : codec.unpack(type, body, size)
-      this.#onMessage(kind, place, number, () => (type < 0 ? this.#load(-1 - type) : value))
+      if (kind === Topic.result || kind === Topic.last) this.#offers.delete(id)
+      this.#onMessage(kind, id, number, () => (type < 0 ? this.#load(-1 - type) : value))
     }
     if (at < length) this.#keep(bytes, at, length)
   }
@@ -202,6 +201,7 @@ export class PoolConnection {
       free.push(memory)
     }
     this.#windows.clear()
+    this.#offers.clear()
   }
 
   #keep(bytes: Buffer, from: number, to: number): void {

@@ -6,10 +6,11 @@
  * messages to itself, so that a program behaves alike on any number of ranks.
  */
 import { allowFailure, ANY_SOURCE, finalize, MpiError, PROC_NULL, world, type Communicator } from '../index.ts'
-import { Dealer, type Piece, type Reply, type Worker } from './dealer.ts'
+import { Dealer } from './dealer.ts'
 import { checkSettings, createRemotes, type PoolOptions, type Remotes } from './remotes.ts'
 import { perform, type Tasks } from './server.ts'
 import { describeThrown, nameValue, reviveThrown, type Thrown } from './thrown.ts'
+import type { Piece, Reply, Worker } from './work.ts'
 
 export { startPool, type PoolSettings, type StartedPool } from './start-pool.ts'
 export type { CallOptions, MapOptions, PoolOptions, Remote, Remotes } from './remotes.ts'
@@ -134,12 +135,12 @@ function workerOn(ranks: Communicator, rank: number, dealer: Dealer, tasks: Task
   let serving: Promise<unknown> | undefined
   /** False if the rank had ended before it got its piece. */
   let hasBegun = Promise.resolve(true)
-  const receive = async (isLimited: boolean): Promise<void> => {
+  const receive = async (id: number, isLimited: boolean): Promise<void> => {
     // A receive keeps the program from ending. But what the rank runs may have been given up.
     for (const options = !isLimited || rank === 0 ? REPLY : { ...REPLY, timeout: PATIENCE }; ;)
       try {
         const reply = await ranks.receive<Reply>(rank, options)
-        dealer.replied(worker, 0, reply)
+        dealer.replied(worker, id, reply)
         if (reply.isLast) return
       } catch (error) {
         if (!(error instanceof MpiError)) throw error
@@ -154,13 +155,13 @@ function workerOn(ranks: Communicator, rank: number, dealer: Dealer, tasks: Task
     name: `rank ${rank}`,
     isCaller: rank === 0,
     places: 1,
-    send(_place, piece, isLimited) {
+    send(id, piece, isLimited) {
       if (rank === 0) serving ??= serve(ranks, tasks)
       hasBegun = ranks.send(piece, rank, ORDER).then(
         () => true,
         () => false,
       )
-      void receive(isLimited)
+      void receive(id, isLimited)
       return true
     },
     leave() {

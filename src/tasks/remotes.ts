@@ -3,9 +3,10 @@ import { AsyncLocalStorage } from 'node:async_hooks'
 import { inspect } from 'node:util'
 import { MpiError } from '../errors.ts'
 import { misspeltOption } from '../nearest.ts'
-import { onAbort, Work, type Dealer, type Source } from './dealer.ts'
+import type { Dealer } from './dealer.ts'
 import { refuseNested } from './server.ts'
 import { copyArguments } from './values.ts'
+import { onAbort, Work, type Source } from './work.ts'
 
 export interface PoolOptions {
   /** How often a call or an item may run again when its rank has died. @default 0, and for calls and maps what their pool has */
@@ -150,6 +151,8 @@ class CallSource implements Source {
         call.reject(error)
       }
       const end = (code: 'ERR_TIMEOUT' | 'ERR_ABORTED', how: string, facts?: { readonly cause: unknown }): void => {
+        // Only now is it known whether a worker has begun a call that it got early.
+        dealer.giveUp(call)
         const where = call.worker === undefined ? 'it had not started' : `it was running on ${call.worker.name}`
         const error = new MpiError(code, `the task ${task} ${how}; ${where}`, { operation: task, ...facts })
         if (code === 'ERR_ABORTED') error.name = 'AbortError'

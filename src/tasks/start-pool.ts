@@ -11,11 +11,12 @@ import { MpiError } from '../errors.ts'
 import type { LaunchSettings } from '../launcher/index.ts'
 import type { Enclosure } from '../protocol/control.ts'
 import { openFile, type FileOffer } from '../transport/shared-memory/memory-file.ts'
-import { Dealer, type Piece, type Reply, type Worker } from './dealer.ts'
-import { Topic, PoolConnection, socketPath, writeTo, type PoolRequest, type SentPiece } from './pool-connection.ts'
+import { Dealer } from './dealer.ts'
+import { Topic, PoolConnection, socketPath, writeTo, type PoolRequest } from './pool-connection.ts'
 import { PoolState } from './pool-state.ts'
 import { checkSettings, createRemotes, type PoolOptions, type Remotes } from './remotes.ts'
 import { reviveThrown, type Thrown } from './thrown.ts'
+import type { Piece, Reply, Worker } from './work.ts'
 
 type Launching = Omit<LaunchSettings, 'program' | 'arguments' | 'input' | 'stdin' | 'signal' | 'timeout'>
 
@@ -138,10 +139,8 @@ class RankProcess implements Worker {
   readonly #pool: RankPool
   readonly #kill: () => void
   readonly connection: PoolConnection
-  /** If it has one place: the present piece and the early ones. */
-  readonly #pieces: SentPiece[] = []
-  /** Calls and items that it has got. */
-  #given = 0
+  /** Calls and items that it may still get, see `tasksPerRank`. */
+  #left: number
   /** The names of its tasks, as soon as it has loaded the module. */
   tasks: readonly string[] | undefined
   readonly #server: Server
@@ -160,9 +159,10 @@ class RankProcess implements Worker {
   constructor(pool: RankPool, rank: number, address: string, kill: () => void) {
     this.name = `rank ${rank}`
     this.places = pool.limits.concurrency
+    this.#left = pool.limits.tasksPerRank ?? Infinity
     this.connection = new PoolConnection(
       (bytes, length) => this.#write(bytes, length),
-      (kind, place, number, value) => this.#hear(kind, place, number, value()),
+      (kind, id, number, value) => this.#hear(kind, Math.abs(id), number, value()),
     )
     this.#pool = pool
     this.#kill = kill
@@ -182,42 +182,37 @@ class RankProcess implements Worker {
       .unref()
   }
 
-  /** A rank on another host cannot tell what it has begun. */
+  /** A rank on another host cannot tell what it has begun. One with several places may refuse a call because it has done enough. */
   get keepsItems(): boolean {
-    return this.places === 1 && this.connection.file !== undefined
+    return this.connection.file !== undefined && (this.places === 1 || this.#left === Infinity)
   }
 
   get takesEarly(): boolean {
-    return this.keepsItems && this.#given < (this.#pool.limits.tasksPerRank ?? Infinity)
+    return this.keepsItems && this.#left > 0
   }
 
-  /** @param place undefined: after the present piece. Returns false if there is no room for that */
-  send(place: number | undefined, { task, isCall, items }: Piece): boolean {
+  send(id: number, { task, isCall, items }: Piece, _isLimited: boolean, isEarly: boolean): boolean {
     const { connection } = this
     const number = this.tasks?.indexOf(task) ?? -1
     if (number < 0)
       throw new Error(`${this.name} has no task ${task}, because the module has changed since the pool started`)
     const [kind, value] = isCall ? [Topic.call, items[0]] : [Topic.items, items]
-    if (this.keepsItems) {
-      const piece = connection.sendPiece(kind, number, value, place === undefined)
-      if (piece === undefined) return false
-      this.#pieces.push(piece)
-    } else connection.send(kind, place, number, value)
-    this.#given += items.length
+    if (!this.keepsItems) connection.send(kind, -id, number, value)
+    else if (!connection.offer(kind, id, number, value, isEarly)) return false
+    this.#left -= items.length
     this.#hasNewPiece = true
     return true
   }
 
-  recall(index: number): readonly unknown[] | undefined {
-    const values = this.connection.recall(this.#pieces[index + 1] as SentPiece)
+  recall(id: number): readonly unknown[] | undefined {
+    const values = this.connection.recall(id)
     if (values === undefined) return undefined
-    this.#pieces.splice(index + 1, 1)
-    this.#given--
+    this.#left++
     return [values]
   }
 
-  leave(place: number): void {
-    this.#tell(Topic.leave, this.#pieces[0]?.piece ?? place)
+  leave(id: number): void {
+    this.#tell(Topic.leave, this.keepsItems ? id : -id)
   }
 
   ask(): void {
@@ -232,8 +227,8 @@ class RankProcess implements Worker {
     setTimeout(this.#kill, GRACE).unref()
   }
 
-  #tell(kind: number, place = 0): void {
-    this.connection.send(kind, place)
+  #tell(kind: number, id = 0): void {
+    this.connection.send(kind, id)
     this.#hasNewPiece = false
   }
 
@@ -252,18 +247,16 @@ class RankProcess implements Worker {
     else answer({ pieces: this.#unsent.splice(0) })
   }
 
-  #hear(kind: number, piece: number, number: number, value: unknown): void {
+  #hear(kind: number, id: number, number: number, value: unknown): void {
     const { dealer, file } = this.#pool
-    const place = this.places > 1 ? piece : 0
-    if (kind === Topic.result || kind === Topic.last) this.#pieces.shift()
     switch (kind) {
       case Topic.result:
-        return dealer.replied(this, place, { results: [value], time: number, thrown: undefined, isLast: true })
+        return dealer.replied(this, id, { results: [value], time: number, thrown: undefined, isLast: true })
       case Topic.last:
       case Topic.reply:
-        return dealer.replied(this, place, value as Reply)
+        return dealer.replied(this, id, value as Reply)
       case Topic.awaits:
-        return dealer.started(this, number === 1)
+        return dealer.started(this, id, number, value === true)
       case Topic.reacts:
         return void dealer.heard(this)
       case Topic.loaded: {
@@ -279,13 +272,10 @@ class RankProcess implements Worker {
     }
   }
 
-  /** Its process has ended. Resolves when all that it had sent was read: with false, and the value, if it has not begun its piece. */
-  async ended(): Promise<readonly [hasBegun: boolean, value?: unknown]> {
+  /** Its process has ended. Resolves when all that it had sent was read: with false if it has not read its latest piece, which was no offer. */
+  async ended(): Promise<boolean> {
     if (this.#socket?.closed === false) await once(this.#socket, 'close')
-    const [present] = this.#pieces
-    if (present === undefined) return [!(this.#hasNewPiece && this.#hasUnread)]
-    const value = this.connection.recall(present)
-    return [value === undefined, value]
+    return this.keepsItems || !(this.#hasNewPiece && this.#hasUnread)
   }
 
   /** Nobody may connect any more. */
@@ -431,11 +421,11 @@ class RankPool {
 
   /** A process has ended. */
   async #lost(lost: RankProcess, rank: number, host: string, how: string): Promise<void> {
-    const [hasBegun, value] = await lost.ended()
+    const hasBegun = await lost.ended()
     this.#ranks.delete(lost)
     // Then another attempt follows anyway.
     if (lost.tasks === undefined) return lost.reject(endOf(`${lost.name} ${how} while it loaded ${this.file}`))
-    this.dealer.died(lost, how, hasBegun, value)
+    this.dealer.died(lost, how, hasBegun)
     lost.connection.close()
     if (!lost.isEnded) this.#say(`${lost.name} ${how}; another rank takes its place`)
     await replace(

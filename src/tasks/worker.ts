@@ -5,12 +5,14 @@ import { setImmediate } from 'node:timers/promises'
 import { session } from '../bootstrap/world.ts'
 import { allowFailure, world } from '../index.ts'
 import { LARGE, type Enclosure } from '../protocol/control.ts'
-import type { Reply } from './dealer.ts'
+import { loadNative } from '../transport/native.ts'
+import { setImmediate as inNextTurn } from '../transport/timers.ts'
 import { Topic, PoolConnection, socketPath, writeTo, type PoolRequest, type WriteBytes } from './pool-connection.ts'
 import { shareWithPool } from './pool-state.ts'
 import { perform, type Client, type Tasks } from './server.ts'
 import type { RankSettings } from './start-pool.ts'
 import { describeThrown } from './thrown.ts'
+import type { Reply } from './work.ts'
 
 const settings = JSON.parse(process.env['ZMPI_POOL'] ?? '') as RankSettings
 const { concurrency } = settings
@@ -35,34 +37,74 @@ function megabytes(): number {
 }
 const isFull = (): boolean => begun >= tasksPerRank || (memoryPerRank < Infinity && megabytes() > memoryPerRank)
 
-/** Pieces whose other items are not needed. */
-const left = new Set<number>()
-const clientAt = (place: number): Client => ({
+/** The pieces that run, and whether their other items are needed. */
+const needed = new Map<number, boolean>()
+const clientAt = (id: number): Client => ({
   rank,
   isFull,
   onStart: () => void begun++,
-  onAwait(awaited) {
+  onAwait(awaited, time) {
     // If all places are taken, and nothing can wake their tasks, Node ends this process.
     stream.listen(awaited < concurrency)
-    if (concurrency > 1) connection.send(Topic.awaits, place, isFull() ? 1 : 0)
+    if (concurrency > 1 && id === latest) tellAwaits(id, time)
   },
   send(reply) {
     const { results, time, thrown, isLast } = reply
     stream.listen(true)
-    if (!isLast) connection.send(Topic.reply, place, 0, reply)
+    if (!isLast) connection.send(Topic.reply, id, 0, reply)
     else if (results.length !== 1 || thrown !== undefined || reply.isFull === true)
-      connection.send(Topic.last, place, 0, reply)
-    else connection.send(Topic.result, place, time, results[0])
-    return !isLast && isNeeded(place)
+      connection.send(Topic.last, id, 0, reply)
+    else connection.send(Topic.result, id, time, results[0])
+    if (isLast) needed.delete(id)
+    stayAwake()
+    return !isLast && isNeeded(id)
   },
 })
 
-/** Whether the other items of the piece at this place are needed. */
-async function isNeeded(place: number): Promise<boolean> {
+/** The piece that has begun last. */
+let latest = 0
+/** The latest piece whose task has returned a promise, until the pool was told. */
+let awaits: { readonly id: number; readonly time: number } | undefined
+
+/** One message tells of all pieces that have arrived together. */
+function tellAwaits(id: number, time: number): void {
+  if (awaits === undefined) void Promise.resolve().then(sendAwaits)
+  awaits = { id, time }
+}
+
+function sendAwaits(): void {
+  connection.send(Topic.awaits, awaits?.id, awaits?.time, isFull())
+  awaits = undefined
+}
+
+/** Milliseconds for which a rank polls for the next piece. To wake it would take as long as a short task. */
+const AWAKE = 0.2
+const native = loadNative()
+let answeredAt = -Infinity
+let isAwake = false
+
+/** The rank has answered. If its answers follow each other closely, it does not let its event loop sleep for a moment. */
+function stayAwake(): void {
+  const now = performance.now()
+  const isClose = now - answeredAt < AWAKE
+  answeredAt = now
+  // The pool or another rank may need this core. A rank that cannot yield it would slow them down.
+  if (!isClose || isAwake || !isNear || typeof native === 'string') return
+  const poll = (): void => {
+    native.yield()
+    isAwake = performance.now() - answeredAt < AWAKE
+    if (isAwake) inNextTurn(poll)
+  }
+  isAwake = true
+  inNextTurn(poll)
+}
+
+/** Whether the other items of a piece are needed. */
+async function isNeeded(id: number): Promise<boolean> {
   // After the second one, all that had arrived was read.
   await setImmediate()
   await setImmediate()
-  return !left.has(place)
+  return needed.get(id) === true
 }
 
 /** With one place, this rank gets further pieces while it runs one. */
@@ -76,32 +118,33 @@ async function runAll(): Promise<void> {
   isRunning = false
 }
 
-function onMessage(kind: number, place: number, task: number, value: () => unknown): void {
-  if (kind === Topic.leave) left.add(place)
-  else if (kind === Topic.ask) connection.send(Topic.reacts)
+function onMessage(kind: number, id: number, task: number, value: () => unknown): void {
+  if (kind === Topic.leave) {
+    if (needed.has(id)) needed.set(id, false)
+  } else if (kind === Topic.ask) connection.send(Topic.reacts)
   else if (kind === Topic.end) {
     // Exit listeners run, and Node writes coverage and profiles. SIGTERM comes if this process computes.
     process.on('SIGTERM', () => {})
     process.exit()
-  } else if (concurrency > 1) void run(kind, place, task, value)
+  } else if (concurrency > 1) void run(kind, id, task, value)
   else {
-    waiting.push(() => run(kind, place, task, value))
+    waiting.push(() => run(kind, id, task, value))
     void runAll()
   }
 }
 
-async function run(kind: number, place: number, task: number, value: () => unknown): Promise<void> {
-  if (concurrency === 1 && place > 0 && !connection.take(place)) return
+async function run(kind: number, id: number, task: number, value: () => unknown): Promise<void> {
+  if (id > 0 && !connection.take(id)) return
   if (begun >= tasksPerRank) {
     // The piece has crossed the news that this rank has done enough.
     const reply: Reply = { results: [], time: 0, thrown: undefined, isLast: true, isFull: true }
-    return connection.send(Topic.last, place, 0, reply)
+    return connection.send(Topic.last, id, 0, reply)
   }
-  if (concurrency === 1) left.clear()
-  else left.delete(place)
+  latest = id
+  needed.set(id, true)
   const isCall = kind === Topic.call
   const items = isCall ? [value()] : (value() as unknown[])
-  await perform(tasks, { task: names[task] ?? '', isCall, items }, clientAt(place))
+  await perform(tasks, { task: names[task] ?? '', isCall, items }, clientAt(id))
 }
 
 async function load(): Promise<Tasks> {

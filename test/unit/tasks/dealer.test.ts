@@ -1,8 +1,9 @@
 import { mock } from 'node:test'
 import { setImmediate } from 'node:timers/promises'
 import { expect } from 'chai'
-import { Dealer, type Piece, type Worker } from '../../../src/tasks/dealer.ts'
+import { Dealer } from '../../../src/tasks/dealer.ts'
 import { createRemotes, type Remote } from '../../../src/tasks/remotes.ts'
+import type { Piece, Worker } from '../../../src/tasks/work.ts'
 
 /** A worker that answers when the test says so. */
 class FakeWorker implements Worker {
@@ -10,7 +11,7 @@ class FakeWorker implements Worker {
   readonly isCaller = false
   readonly places: number
   readonly dealer: Dealer
-  /** What it runs, by place. */
+  /** What it runs, by id. */
   readonly pieces = new Map<number, Piece>()
   isEnded = false
   /** It has been asked whether it reacts, and has not answered. */
@@ -25,9 +26,18 @@ class FakeWorker implements Worker {
     dealer.add(this)
   }
 
-  send(place: number | undefined, piece: Piece): boolean {
-    this.pieces.set(place ?? 0, piece)
+  get oldest(): Piece | undefined {
+    return [...this.pieces.values()][0]
+  }
+
+  send(id: number, piece: Piece): boolean {
+    this.pieces.set(id, piece)
     return true
+  }
+
+  /** The task of its latest piece returns a promise. */
+  awaits(time = 0.01): void {
+    this.dealer.started(this, [...this.pieces.keys()].at(-1) ?? 0, time)
   }
 
   ask(): void {
@@ -38,40 +48,51 @@ class FakeWorker implements Worker {
     this.isEnded = true
   }
 
-  /** Answers with what it got. */
-  answer(place = 0, isFull = false): void {
-    const { items = [], isCall } = this.pieces.get(place) ?? {}
+  /** Answers its oldest piece with what it got. */
+  answer(isFull = false): void {
+    const [id = 0] = this.pieces.keys()
+    const { items = [], isCall } = this.oldest ?? {}
     const results = items.map((item) => (isCall === true ? (item as unknown[])[0] : item))
-    this.pieces.delete(place)
+    this.pieces.delete(id)
     this.goOn()
-    this.dealer.replied(this, place, { results, time: this.time, thrown: undefined, isLast: true, isFull })
+    this.dealer.replied(this, id, { results, time: this.time, thrown: undefined, isLast: true, isFull })
   }
 
-  protected goOn(): void {}
+  goOn(): void {}
 }
 
 /** A worker that begins its early pieces by itself. */
 class EarlyWorker extends FakeWorker {
   readonly takesEarly = true
   override time = 0.1
-  readonly early: Piece[] = []
+  readonly offers = new Map<number, Piece>()
   hasRoom = true
 
-  override send(place: number | undefined, piece: Piece): boolean {
-    if (place !== undefined) return super.send(place, piece)
+  get early(): Piece[] {
+    return [...this.offers.values()]
+  }
+
+  override send(id: number, piece: Piece, _isLimited?: boolean, isEarly?: boolean): boolean {
+    if (isEarly !== true) return super.send(id, piece)
     if (!this.hasRoom) return false
     // The program may change the arguments afterwards.
-    this.early.push(structuredClone(piece))
+    this.offers.set(id, structuredClone(piece))
     return true
   }
 
-  recall(index: number): Piece['items'] | undefined {
-    return this.early.splice(index, 1)[0]?.items
+  recall(id: number): Piece['items'] | undefined {
+    const items = this.offers.get(id)?.items
+    this.offers.delete(id)
+    return items
   }
 
-  protected override goOn(): void {
-    const next = this.early.shift()
-    if (next !== undefined) this.pieces.set(0, next)
+  /** Begins its next early piece, without telling. */
+  override goOn(): void {
+    for (const [id, piece] of this.offers) {
+      this.offers.delete(id)
+      this.pieces.set(id, piece)
+      return
+    }
   }
 }
 
@@ -97,7 +118,7 @@ describe('the dealer of a pool', () => {
     ])
     for (const n of [3, 4, 5]) {
       quick.answer()
-      expect(quick.pieces.get(0)?.items).to.deep.equal([[n]])
+      expect(quick.oldest?.items).to.deep.equal([[n]])
     }
     quick.answer()
     slow.answer()
@@ -114,7 +135,7 @@ describe('the dealer of a pool', () => {
     void task.map(['x', 'y', 'z'], { chunkSize: 1 })
     void other('b')
     const order: unknown[] = []
-    for (let piece = worker.pieces.get(0); piece !== undefined; piece = worker.pieces.get(0)) {
+    for (let piece = worker.oldest; piece !== undefined; piece = worker.oldest) {
       order.push(piece.items.flat()[0])
       worker.answer()
     }
@@ -129,9 +150,9 @@ describe('the dealer of a pool', () => {
     expect(dealer.state).to.deep.equal({ ready: 1, running: 2, waiting: 1, done: 0, failed: 1 })
     // The second one starts when the first one has returned a promise.
     expect(worker.pieces).to.have.property('size', 1)
-    dealer.started(worker)
+    worker.awaits()
     expect(worker.pieces).to.have.property('size', 2)
-    while (worker.pieces.size > 0) for (const place of worker.pieces.keys()) worker.answer(place)
+    while (worker.pieces.size > 0) worker.answer()
     expect(await Promise.all(calls)).to.deep.equal([1, 2, 3])
   })
 
@@ -139,12 +160,12 @@ describe('the dealer of a pool', () => {
     const { task } = tasksOf(dealer)
     const worker = new FakeWorker(dealer, 'rank 0', 2)
     void Promise.all([task(1), task(2), task(3)])
-    dealer.started(worker)
-    worker.answer(0, true)
+    worker.awaits()
+    worker.answer(true)
     expect([worker.pieces.size, worker.isEnded]).to.deep.equal([1, false])
-    worker.answer(1)
+    worker.answer()
     expect([worker.pieces.size, worker.isEnded]).to.deep.equal([0, true])
-    expect(new FakeWorker(dealer, 'rank 0').pieces.get(0)?.items).to.deep.equal([[3]])
+    expect(new FakeWorker(dealer, 'rank 0').oldest?.items).to.deep.equal([[3]])
   })
 
   it('repeats what its worker had not begun, and fails what it had', async () => {
@@ -153,7 +174,7 @@ describe('the dealer of a pool', () => {
     const call = task(1)
     dealer.died(first, 'was killed', false)
     const second = new FakeWorker(dealer, 'rank 1')
-    expect(second.pieces.get(0)?.items).to.deep.equal([[1]])
+    expect(second.oldest?.items).to.deep.equal([[1]])
     dealer.died(second, 'was killed')
     expect(await call.catch(String)).to.equal('MpiError: rank 1 was killed while it ran the task task')
     expect(dealer.state).to.deep.equal({ ready: 0, running: 0, waiting: 0, done: 0, failed: 1 })
@@ -163,7 +184,7 @@ describe('the dealer of a pool', () => {
     let time = 0
     beforeEach(() => void mock.method(performance, 'now', () => time))
     afterEach(() => mock.restoreAll())
-    const items = (worker: FakeWorker): unknown => worker.pieces.get(0)?.items
+    const items = (worker: FakeWorker): unknown => worker.oldest?.items
     /** The arguments of its early calls. */
     const early = (worker: EarlyWorker): unknown[] => worker.early.flatMap((piece) => piece.items).flat()
     const workers = async (task: Task): Promise<[EarlyWorker, EarlyWorker]> => {
@@ -230,10 +251,10 @@ describe('the dealer of a pool', () => {
       const [one, two] = await workers(task)
       const calls = Array.from({ length: 9 }, (_, n) => task(n))
       expect(early(two).length).to.equal(4)
-      two.answer(0, true)
+      two.answer(true)
       // It has begun the next one already.
       expect([two.early, two.isEnded]).to.deep.equal([[], false])
-      two.answer(0, true)
+      two.answer(true)
       expect(two.isEnded).to.equal(true)
       while (dealer.isBusy) one.answer()
       expect(await Promise.all(calls)).to.deep.equal([...calls.keys()])
@@ -254,6 +275,73 @@ describe('the dealer of a pool', () => {
       for (const worker of [one, two]) worker.answer()
       for (const worker of [one, two]) worker.answer()
       expect(await changed).to.deep.equal({ n: 1 })
+    })
+
+    /** A worker with four places, of which the dealer knows after how many ms the task returns a promise. */
+    const waiter = (task: Task, delay?: number): EarlyWorker => {
+      const worker = new EarlyWorker(dealer, 'rank 0', 4)
+      void task(0)
+      worker.awaits(delay)
+      worker.time = 100
+      worker.answer()
+      return worker
+    }
+
+    it('fills all places at once with calls that will soon wait, and counts them as they begin', async () => {
+      const { task } = tasksOf(dealer)
+      const worker = waiter(task)
+      const calls = [1, 2, 3, 4, 5].map((n) => task(n))
+      expect([items(worker), early(worker)]).to.deep.equal([[[1]], [2, 3, 4]])
+      while (worker.offers.size > 0) worker.goOn()
+      worker.awaits()
+      expect([early(worker), dealer.state]).to.deep.equal([
+        [],
+        { ready: 1, running: 4, waiting: 1, done: 1, failed: 0 },
+      ])
+      while (dealer.isBusy) worker.answer()
+      expect(await Promise.all(calls)).to.deep.equal([1, 2, 3, 4, 5])
+    })
+
+    it('keeps calls that compute before they wait', () => {
+      const { task } = tasksOf(dealer)
+      const worker = waiter(task, 5)
+      for (const n of [1, 2, 3]) void task(n)
+      expect(early(worker)).to.deep.equal([])
+    })
+
+    it('gives calls to another worker if one with several places computes unexpectedly', () => {
+      const { task } = tasksOf(dealer)
+      const worker = waiter(task)
+      for (const n of [1, 2, 3]) void task(n)
+      const other = new EarlyWorker(dealer, 'rank 1', 4)
+      other.awaits()
+      expect(early(worker)).to.deep.equal([])
+      expect([...other.pieces.values()].flatMap((piece) => piece.items)).to.deep.equal([[2], [3]])
+    })
+
+    it('fails only the calls that a worker had begun when it dies', async () => {
+      const { task } = tasksOf(dealer)
+      const worker = waiter(task)
+      const calls = [1, 2, 3].map((n) => task(n).catch(codeOf))
+      worker.goOn()
+      dealer.died(worker, 'was killed')
+      new FakeWorker(dealer, 'rank 1').answer()
+      expect(await Promise.all(calls)).to.deep.equal(['ERR_RANK_FAILED', 'ERR_RANK_FAILED', 3])
+    })
+
+    it('ends a worker that has begun a given-up call without telling, and never reacts again', async () => {
+      mock.timers.enable({ apis: ['setTimeout', 'setInterval'] })
+      const { task } = tasksOf(dealer)
+      const worker = waiter(task)
+      const calls = [task(1), task.run([2], { timeout: 100 })].map((call) => call.catch(String))
+      worker.goOn()
+      for (const milliseconds of [100, 250, 5000]) {
+        mock.timers.tick(milliseconds)
+        await setImmediate()
+      }
+      mock.timers.reset()
+      expect(worker.isEnded).to.equal(true)
+      expect(await calls[1]).to.match(/timed out after 100 ms; it was running on rank 0$/)
     })
 
     it('repeats a call with the arguments that it had at first', async () => {
@@ -292,7 +380,7 @@ describe('the dealer of a pool', () => {
       const { task } = tasksOf(dealer)
       const worker = new FakeWorker(dealer, 'rank 0', 4)
       const other = task(1).catch(String)
-      dealer.started(worker)
+      worker.awaits()
       const given = task.run([2], { timeout: 100 }).catch(codeOf)
       await pass(100)
       expect(await given).to.equal('ERR_TIMEOUT')
@@ -316,16 +404,16 @@ describe('the dealer of a pool', () => {
       const worker = new FakeWorker(dealer, 'rank 0', 4)
       const other = task(0)
       for (const lost of [1, 2]) {
-        dealer.started(worker)
+        worker.awaits()
         void task.run([lost], { timeout: 0 }).catch(() => {})
         await pass(1)
         await pass(250)
         expect(dealer.state.waiting).to.equal(0)
       }
-      dealer.started(worker)
+      worker.awaits()
       const next = task(3)
       expect(dealer.state).to.include({ running: 1, waiting: 1 })
-      worker.answer(0)
+      worker.answer()
       expect([await other, worker.isEnded]).to.deep.equal([0, true])
       new FakeWorker(dealer, 'rank 0').answer()
       expect(await next).to.equal(3)

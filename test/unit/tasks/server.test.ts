@@ -1,5 +1,5 @@
 import { expect } from 'chai'
-import type { Reply } from '../../../src/tasks/dealer.ts'
+import type { Reply } from '../../../src/tasks/work.ts'
 import { perform } from '../../../src/tasks/server.ts'
 
 describe('the rank that runs a task', () => {
