@@ -69,9 +69,9 @@ export class Observer {
 
   /**
    * A row for each rank, and if all have waited for some time, what does not fit together. Takes up to `COMPUTING` ms.
-   * @param goesOn the job, so that somebody can look into a rank that computes
+   * @param advises adds how to find the line of a rank that computes
    */
-  async table(goesOn = false): Promise<readonly string[]> {
+  async table(advises = false): Promise<readonly string[]> {
     // On a busy machine, this process may be late. After `setImmediate`, messages that have arrived meanwhile are read.
     await new Promise((resolve) => setImmediate(resolve))
     const size = this.#live().length
@@ -81,7 +81,7 @@ export class Observer {
       states.size === size &&
       [...states.values()].every(({ phase, seconds }) => phase === 'waiting' && seconds >= STILL)
     if (isStill) return [...table, ...standstillLines(states)]
-    return goesOn ? [...table, ...stackLines(this.#options.records.filter(({ rank }) => !states.has(rank)))] : table
+    return advises ? [...table, ...stackLines(this.#options.records.filter(({ rank }) => !states.has(rank)))] : table
   }
 
   /** Ranks that may still send. */
@@ -142,15 +142,17 @@ function activityOf(record: RankRecord, state: RankState | undefined): RankActiv
   return { ...activity, ...stateText(state), seconds: state.seconds }
 }
 
-/** How to see the line of a rank that computes: no message reaches it, but Node's debugger does. */
+/**
+ * How to see the line of a rank that computes. No message reaches it. Node's debugger cannot be opened either, because ranks ignore
+ * SIGUSR1.
+ */
 function stackLines(silent: readonly RankRecord[]): string[] {
   const computing = silent.find(
     ({ isRunning, hasLeft, stopped, start }) =>
       isRunning && !hasLeft && stopped === undefined && start.command[0] === process.execPath,
   )
   if (computing === undefined) return []
-  const { rank, pid, host, isLocal } = computing
-  return [`to see the line of rank ${rank}${isLocal ? '' : `, on ${host}`}: node inspect -p ${pid}, then type pause`]
+  return [`to see where rank ${computing.rank} computes: start the job with --trace-sigint, and press Ctrl-C`]
 }
 
 /** Packets that one rank has sent and another running rank has not received. They are on their way, or lost. */

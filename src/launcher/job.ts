@@ -156,7 +156,7 @@ export class Job {
 
   report(): void {
     void this.#failure.observer
-      // Ranks that keep state save at SIGUSR1, by which the debugger would begin.
+      // Ranks that keep state handle SIGINT themselves, so Node prints no stack for it.
       .table(this.#looks === undefined)
       .then((lines) => this.#say(['the ranks:', ...lines.map((line) => `  ${line}`)].join('\n')))
   }

@@ -175,6 +175,21 @@ describe('what everybody is doing', () => {
     expect((await run.ended).code).to.equal(0)
   })
 
+  it('comes with advice that shows the line of a rank that computes @more', async () => {
+    const first = new Run(['-n', '2', program('computes.mjs')])
+    await first.until(/computes\n/)
+    first.kill('SIGQUIT')
+    const [, option = ''] = await first.until(
+      /to see where rank \d computes: start the job with (\S+), and press Ctrl-C/,
+    )
+    first.kill('SIGINT')
+    await first.ended
+    const second = new Run(['-n', '2', option, program('computes.mjs')])
+    await second.until(/computes\n/)
+    second.kill('SIGINT')
+    expect((await second.ended).stderr).to.match(/^\[1\] +at compute \(.*computes\.mjs:\d+/m)
+  })
+
   it('is told when the time is over', async () => {
     const { code, stderr } = await zmpirun(['-n', '2', '--timeout', '2', program('alive.mjs'), 'server'])
     expect(stderr).to.match(/the time limit of 2 s is over; the ranks:\n {2}rank +host +state +for +at$/m)

@@ -208,7 +208,7 @@ describe('Job', () => {
     agent.events.onMessage(0, { type: 'join' })
     job.report()
     while (!told.includes('the ranks:')) await new Promise((resolve) => setImmediate(resolve))
-    expect(told).to.include('to see the line of rank 1: node inspect -p 101, then type pause')
+    expect(told).to.include('to see where rank 1 computes: start the job with --trace-sigint, and press Ctrl-C')
     for (const rank of [0, 1]) agent.end(rank, 0)
     await result
   })
