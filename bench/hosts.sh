@@ -1,6 +1,6 @@
 #!/bin/sh
 # Takes the place of ssh: runs a command on a host of works/hosts.ts, in its network and under its name.
-# zmpirun asks `-G -- HOST` for the address first.
+# BENCH_CORES has a core for each host, if the hosts have their own. zmpirun asks `-G -- HOST` for the address first.
 question=
 while [ $# -gt 0 ]; do
   case "$1" in
@@ -15,4 +15,5 @@ host=$1 && shift
 if [ -n "$question" ]; then
   exec ip -n "$host" -o -4 addr show dev eth0 | sed -E 's/.* inet ([0-9.]+).*/hostname \1/'
 fi
-exec nsenter --net="/run/netns/$host" unshare --uts sh -c 'hostname "$0" && exec sh -c "$1"' "$host" "$*"
+core=$(echo "$BENCH_CORES" | cut -d ' ' -f "${host##*-}")
+exec ${core:+taskset -c "$core"} nsenter --net="/run/netns/$host" unshare --uts sh -c 'hostname "$0" && exec sh -c "$1"' "$host" "$*"

@@ -3,7 +3,7 @@
  * when the first work needs them, and removed at the end of the bench.
  */
 import { execFileSync } from 'node:child_process'
-import { existsSync } from 'node:fs'
+import { existsSync, readFileSync } from 'node:fs'
 import { availableParallelism } from 'node:os'
 import { type Command, ROOT } from '../contestant.ts'
 import { mpiPython } from '../contestants/open-mpi.ts'
@@ -26,7 +26,7 @@ const nameOf = (host: number): string => `${bridge}-${host}`
 
 /** Only root on Linux may make hosts. Without them, these works are left out. */
 export function mayMakeHosts(): boolean {
-  const tools = ['/usr/bin/nsenter', '/usr/bin/unshare', '/sbin/ip']
+  const tools = ['/usr/bin/nsenter', '/usr/bin/unshare', '/usr/bin/taskset', '/sbin/ip']
   return process.platform === 'linux' && process.getuid?.() === 0 && tools.every((tool) => existsSync(tool))
 }
 
@@ -67,6 +67,19 @@ function hostsFor(ranks: number): string {
   return ranks === TWO ? `${nameOf(1)},${nameOf(2)}` : HOSTS.map((host) => `${nameOf(host)}:${ranks / 3}`).join(',')
 }
 
+/**
+ * Two hosts get a core each, as real ones have their own. Otherwise the system wakes a rank on the core of its peer, where it stays for a
+ * while.
+ */
+function coresFor(ranks: number): { readonly BENCH_CORES: string } {
+  const [, list = ''] = /^Cpus_allowed_list:\s*(\S+)/m.exec(readFileSync('/proc/self/status', 'latin1')) ?? []
+  const cores = list.split(',').flatMap((range) => {
+    const [first = 0, last = first] = range.split('-').map(Number)
+    return Array.from({ length: last - first + 1 }, (_, index) => first + index)
+  })
+  return { BENCH_CORES: ranks === TWO && cores.length >= TWO ? cores.join(' ') : '' }
+}
+
 const zmpi =
   (...options: readonly string[]) =>
   (ranks: number, root: string, works: readonly Work[]): Command => ({
@@ -75,7 +88,7 @@ const zmpi =
       ...[`${root}bin/zmpirun.js`, '--no-label', '--oversubscribe', '-n', String(ranks), '--host', hostsFor(ranks)],
       ...[...options, `${root}dist/bench/programs/zmpi.js`, ...formatTasks(works)],
     ],
-    environment: { ZMPI_SSH: LOGIN },
+    environment: { ZMPI_SSH: LOGIN, ...coresFor(ranks) },
   })
 
 /**
@@ -93,7 +106,8 @@ function mpi4py(ranks: number, root: string, works: readonly Work[]): Command {
   const { arguments: words, ...command } = mpiPython(ranks, `${root}bench/python/bench.py`, ...formatTasks(works))
   const options = ['--host', hostsFor(ranks), '--bind-to', 'none', '--leave-session-attached']
   const parameters = Object.entries(settings).flatMap(([name, value]) => ['--mca', name, value])
-  return { ...command, arguments: [...options, ...parameters, ...words] }
+  const environment = { ...command.environment, ...coresFor(ranks) }
+  return { ...command, arguments: [...options, ...parameters, ...words], environment }
 }
 
 export function hostWorks(mode: Mode): Work[] {
