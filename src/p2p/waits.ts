@@ -110,13 +110,29 @@ export class Outstanding {
   }
 }
 
+/** Bytes of a buffer that an operation uses. */
+interface Use<O> {
+  readonly operation: O
+  readonly buffer: ArrayBufferLike
+  readonly start: number
+  readonly end: number
+}
+
+/** The uses of one buffer in the order of their starts, and the bytes of the longest one. */
+interface BufferUses<O> {
+  readonly uses: Use<O>[]
+  longest: number
+}
+
 /** Memory of the program that operations use while they wait. */
 export class MemoryInUse<O> {
   readonly #isWaiting: (operation: O) => boolean
-  #uses: { readonly operation: O; readonly buffer: ArrayBufferLike; readonly start: number; readonly end: number }[] =
-    []
+  #uses: Use<O>[] = []
   /** With more uses than this, those that are over are removed. */
   #most = 16
+  /** The first `#indexed` uses. Only `find` adds to it, because many programs never search. */
+  readonly #index = new Map<ArrayBufferLike, BufferUses<O>>()
+  #indexed = 0
 
   constructor(isWaiting: (operation: O) => boolean) {
     this.#isWaiting = isWaiting
@@ -124,23 +140,53 @@ export class MemoryInUse<O> {
 
   add({ buffer, byteOffset: start, byteLength }: ArrayBufferView, operation: O): void {
     if (this.#uses.length === this.#most) {
-      this.#uses = this.#uses.filter((use) => this.#isWaiting(use.operation))
+      this.#keep(this.#uses.filter((use) => this.#isWaiting(use.operation)))
       this.#most = 2 * Math.max(8, this.#uses.length)
     }
     this.#uses.push({ operation, buffer, start, end: start + byteLength })
   }
 
   /** An operation that uses bytes of this array. */
-  find({ buffer, byteOffset: start, byteLength }: ArrayBufferView): O | undefined {
-    const end = start + byteLength
-    return this.#uses.find(
-      (use) => use.buffer === buffer && use.start < end && start < use.end && this.#isWaiting(use.operation),
-    )?.operation
+  find(array: ArrayBufferView): O | undefined {
+    if (this.#uses.length === 0) return undefined
+    while (this.#indexed < this.#uses.length) this.#file(this.#uses[this.#indexed++] as Use<O>)
+    const { buffer, byteOffset: start, byteLength } = array
+    const { uses = [], longest = 0 } = this.#index.get(buffer) ?? {}
+    for (let at = firstAfter(uses, start - longest); at < uses.length; at++) {
+      const use = uses[at] as Use<O>
+      if (use.start >= start + byteLength) break
+      if (start < use.end && this.#isWaiting(use.operation)) return use.operation
+    }
+    return undefined
   }
 
   clear(): void {
-    if (this.#uses.length > 0) this.#uses = []
+    if (this.#uses.length > 0) this.#keep([])
   }
+
+  #keep(uses: Use<O>[]): void {
+    this.#uses = uses
+    if (this.#indexed > 0) this.#index.clear()
+    this.#indexed = 0
+  }
+
+  #file(use: Use<O>): void {
+    const known = this.#index.get(use.buffer) ?? { uses: [], longest: 0 }
+    this.#index.set(use.buffer, known)
+    known.uses.splice(firstAfter(known.uses, use.start), 0, use)
+    known.longest = Math.max(known.longest, use.end - use.start)
+  }
+}
+
+/** The index of the first use that starts after this byte. */
+function firstAfter(uses: readonly Use<unknown>[], byte: number): number {
+  let [low, high] = [0, uses.length]
+  while (low < high) {
+    const middle = (low + high) >> 1
+    if ((uses[middle] as Use<unknown>).start > byte) high = middle
+    else low = middle + 1
+  }
+  return low
 }
 
 /** Receives poll after the program has waited for so many in a row. To poll in vain takes much longer than to post a receive. */

@@ -15,4 +15,27 @@ describe('memory in use', () => {
       expect(memory.find(new Uint8Array(buffer, 80 * i, 40))).to.equal(undefined)
     }
   })
+
+  it('is found within a long use that has begun before shorter ones, also one that came after a search', () => {
+    const memory = new MemoryInUse<string>(() => true)
+    const buffer = new ArrayBuffer(100)
+    memory.add(new Uint8Array(buffer, 10, 2), 'short')
+    expect(memory.find(new Uint8Array(buffer, 50, 1))).to.equal(undefined)
+    memory.add(new Uint8Array(buffer, 0, 51), 'long')
+    expect(memory.find(new Uint8Array(buffer, 50, 1))).to.equal('long')
+    memory.clear()
+    memory.add(new Uint8Array(buffer, 10, 2), 'short')
+    expect(memory.find(new Uint8Array(buffer, 50, 1))).to.equal(undefined)
+  })
+
+  it('is searched without a look at every use @more', () => {
+    // A look at each would take 10^11 steps, far longer than a test may.
+    const count = 300_000
+    const memory = new MemoryInUse<number>(() => true)
+    const buffer = new ArrayBuffer(2 * count)
+    for (let i = 0; i < count; i++) memory.add(i % 2 === 0 ? new Uint8Array(buffer, 2 * i, 1) : new Uint8Array(1), i)
+    let found = 0
+    for (let i = 0; i < count; i++) if (memory.find(new Uint8Array(buffer, 2 * i + 1, 1)) !== undefined) found++
+    expect(found).to.equal(0)
+  })
 })
