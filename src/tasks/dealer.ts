@@ -217,11 +217,11 @@ export class Dealer {
     this.#isDealing = false
   }
 
-  /** Takes back a call that a worker got early before this time. */
-  #recall(before = Infinity): Work | undefined {
+  /** Takes back a call that a worker got early before this time. Not from `receiver`, which would begin it after its later ones. */
+  #recall(before = Infinity, receiver?: WorkerState): Work | undefined {
     for (const state of this.#workers.values())
       for (const work of state.early) {
-        if (work.givenAt >= before) break
+        if (work.givenAt >= before || state === receiver) break
         if (this.#takeBack(state, work)) return work
       }
     return undefined
@@ -254,7 +254,7 @@ export class Dealer {
       const time = Math.max(delay, LEAST_PACE) * (state.early.length + 1)
       if (time <= least) [first, least] = [state, time]
     }
-    const work = first && (this.#recall(now - PIECE_TIME) ?? this.#next(first.worker))
+    const work = first && (this.#recall(now - PIECE_TIME, first) ?? this.#next(first.worker))
     if (first === undefined || work === undefined || !this.#send(first, work, true)) return false
     work.givenAt = performance.now()
     first.early.push(work)

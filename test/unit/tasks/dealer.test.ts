@@ -246,6 +246,19 @@ describe('the dealer of a pool', () => {
       expect(await Promise.all(calls)).to.deep.equal([...calls.keys()])
     })
 
+    it('keeps the order of the calls that wait at the only worker, however long they wait', async () => {
+      const { task } = tasksOf(dealer)
+      const worker = new EarlyWorker(dealer, 'rank 0')
+      const first = task(0)
+      worker.answer()
+      await first
+      for (const n of [1, 2, 3, 4]) {
+        void task(n)
+        time += 3
+      }
+      expect(early(worker)).to.deep.equal([2, 3, 4])
+    })
+
     it('has all back from one that is to be replaced', async () => {
       const { task } = tasksOf(dealer)
       const [one, two] = await workers(task)
