@@ -53,15 +53,20 @@ export function socketPath(directory: string, rank: number): string {
   return join(directory, `pool-${rank}`)
 }
 
-/** Writes at once as far as there is room. A socket's own `write` takes some µs longer, and keeps the bytes. */
-export function writeTo(socket: Socket, bytes: Buffer, length = bytes.length): void {
+/**
+ * Writes at once as far as there is room. A socket's own `write` takes some µs longer, and keeps the bytes. Returns false if the other side
+ * has gone.
+ */
+export function writeTo(socket: Socket, bytes: Buffer, length = bytes.length): boolean {
   let written = 0
   try {
     if (socket.writableLength === 0) written = writeSync(descriptorOf(socket), bytes, 0, length)
-  } catch {
-    // There is no room, or the other side has gone, which the socket will tell.
+  } catch (error) {
+    // The socket's own `write` would destroy it, with all that the other side has sent before its end. After other errors, it waits for room.
+    if ((error as NodeJS.ErrnoException).code === 'EPIPE') return false
   }
   if (written < length) socket.write(Buffer.from(bytes.subarray(written, length)))
+  return true
 }
 
 /** Five numbers: kind, id, number, and of the value its type and the bytes that follow. Type -1 - n: it is in room n of the file. */

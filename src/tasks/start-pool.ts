@@ -233,7 +233,10 @@ class RankProcess implements Worker {
   }
 
   #write(bytes: Buffer, length: number): void {
-    if (this.#socket !== undefined) return writeTo(this.#socket, bytes, length)
+    if (this.#socket !== undefined) {
+      if (!writeTo(this.#socket, bytes, length)) this.#hasUnread = true
+      return
+    }
     this.#unsent.push(Buffer.from(bytes.subarray(0, length)))
     const answer = this.#answer
     this.#answer = undefined

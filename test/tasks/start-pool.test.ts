@@ -65,6 +65,7 @@ describe('a pool that a program starts', function () {
     'runs several tasks on a rank @more',
     'gives each call the large arrays that it was called with @more',
     'runs each call once, and none behind a long one while a rank is free @more',
+    'reads the last results of a rank that has died, also after it has written to it @more',
     'replaces ranks that have done enough or are too large @more',
     'tries again when the module did not load @more',
     'ends at once, or when all is done @more',

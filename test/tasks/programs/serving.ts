@@ -1,7 +1,7 @@
 // What a server relies on: limits, ranks that are replaced, state, an orderly end.
 import { deepEqual, equal, ok, rejects } from 'node:assert/strict'
 import { AsyncLocalStorage } from 'node:async_hooks'
-import { rmSync, writeFileSync } from 'node:fs'
+import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
@@ -122,6 +122,21 @@ const rules: Record<string, () => Promise<void>> = {
       // Other tasks of a rank wait while one computes.
       ok(longest < 1000 || concurrency > 1, `a short call took ${longest} ms`)
     }
+  },
+
+  async 'reads the last results of a rank that has died, also after it has written to it'() {
+    await using pool = await start({ ranks: 1 })
+    const { same, pid, exit } = pool.tasks
+    const first = await pid()
+    // Then the rank gets further calls while it runs this task.
+    for (let call = 0; call < 100; call++) await same(call)
+    const [before, fatal] = [same('before'), exit()]
+    const isDead = (): boolean =>
+      readFileSync(`/proc/${first}/stat`, 'latin1').includes(') Z ') && readdirSync(`/proc/${first}/task`).length === 1
+    // This process reads nothing until the rank is dead. On a busy machine, the pool may have kept the fatal call.
+    for (const end = performance.now() + 5000; !isDead() && performance.now() < end;);
+    const after = same('after')
+    await Promise.all([rejects(fatal, { code: 'ERR_RANK_FAILED' }), before, after])
   },
 
   async 'replaces ranks that have done enough or are too large'() {
