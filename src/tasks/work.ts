@@ -1,4 +1,4 @@
-/** What the `Dealer` deals with: works, the sources that they come from, and the workers that run them. */
+/** The `Dealer` takes works from sources and gives them to workers. This file describes all three. */
 import { setMaxListeners } from 'node:events'
 import type { Thrown } from './thrown.ts'
 
