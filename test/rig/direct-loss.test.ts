@@ -1,5 +1,7 @@
 /** Ranks that srun or mpiexec itself has started on three hosts, when one is cut off, or the launcher is killed. */
 import { expect } from 'chai'
+import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import { describeSlurm, program, type RigJob } from './rig.ts'
 
@@ -26,19 +28,27 @@ describeSlurm('ranks that zmpirun has not started', (rig) => {
   }
 
   it('tell that a host was cut off, and nothing is left on either side', async () => {
-    const job = await met({ ZMPI_LEASE: '2' }, [program('wait.mjs'), 'busy'])
+    // Each rank has a file for its stderr. srun drops output that arrives after the news of the rank's end, as it may after a cut.
+    const fileOf = (rank: number | string): string => join(rig.hosts.directory, `stderr.${rank}`)
+    const stderrOf = (rank: number): string => readFileSync(fileOf(rank), 'utf8')
+    const job = await met({ ZMPI_LEASE: '2' }, [program('wait.mjs'), 'busy'], [...SRUN, `--error=${fileOf('%t')}`])
     rig.hosts.cut(3, true)
     try {
       expect(await leftOnHosts()).to.deep.equal([])
-      expect(job.stderr).to.match(/^zmpi: host h3 was lost: rank [45] has been silent for 2 s\n {2}6 ranks stopped\n/m)
+      expect(stderrOf(0)).to.match(/^zmpi: host h3 was lost: rank [45] has been silent for 2 s\n {2}6 ranks stopped\n/m)
     } finally {
       rig.hosts.cut(3, false)
     }
     // Only now Slurm hears of those that have ended on the other side.
     expect(await job.ended).to.not.equal(0)
-    expect(job.stderr.match(/^zmpi: host /gm)).to.have.length(1)
+    expect(
+      [0, 1, 2, 3]
+        .map(stderrOf)
+        .join('')
+        .match(/^zmpi: /gm),
+    ).to.have.length(1)
     for (const rank of [4, 5])
-      expect(job.stderr).to.include(
+      expect(stderrOf(rank)).to.equal(
         `zmpi: rank ${rank} on h3 has lost rank 0, which holds the job together: it has been silent for 2 s\n`,
       )
     expect(await rig.hosts.leftovers()).to.deep.equal([])
