@@ -119,7 +119,7 @@ function createPipe(use: 'reads' | 'writes', directory: string): Pipe | undefine
  * In a worker thread, Node keeps a list of the descriptors that `fs` has opened, and closes them when the thread ends. The end for
  * the rank is opened by `fs`, which closes it, too. The other end belongs to a socket, so it must not be in that list.
  */
-function createNamelessPipe({ pipe, closeEnd }: Native, isInput: boolean): Pipe | undefined {
+function createNamelessPipe({ pipe, closeDescriptor }: Native, isInput: boolean): Pipe | undefined {
   let ends: readonly [reader: number, writer: number] | undefined
   try {
     ends = pipe()
@@ -127,10 +127,10 @@ function createNamelessPipe({ pipe, closeEnd }: Native, isInput: boolean): Pipe 
     const end = openSync(`/proc/self/fd/${ends[0]}`, isInput ? constants.O_RDONLY : constants.O_WRONLY)
     return isInput ? { readEnd: end, writeEnd: ends[1] } : { readEnd: ends[0], writeEnd: end }
   } catch {
-    if (ends !== undefined) closeEnd(ends[isInput ? 1 : 0])
+    if (ends !== undefined) closeDescriptor(ends[isInput ? 1 : 0])
     return undefined
   } finally {
-    if (ends !== undefined) closeEnd(ends[isInput ? 0 : 1])
+    if (ends !== undefined) closeDescriptor(ends[isInput ? 0 : 1])
   }
 }
 

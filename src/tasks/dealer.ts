@@ -6,13 +6,15 @@
  * together.
  *
  * No call waits at a worker while another one is free. A worker gets a work when it has a free place. If it runs several tasks at once, it
- * gets the next one when the latest one has returned a promise, because a task that computes would keep the next one from starting. If a
- * worker will soon be ready for the next call, it gets further calls early, so that it need not wait for them. But as long as it has not
- * begun such a call, another worker that is free gets it instead.
+ * gets the next one when the latest one has returned a promise, because a task that computes would keep the next one from starting.
+ *
+ * If workers share a `CallQueue` with the dealer, the next calls wait there, and these workers take them themselves: see `Takers`.
  */
 import { MpiError } from '../errors.ts'
+import type { CallQueue } from './call-queue.ts'
+import { Takers } from './takers.ts'
 import { nameValue, reviveThrown } from './thrown.ts'
-import { onAbort, type Reply, type Source, type Work, type Worker } from './work.ts'
+import { onAbort, WorkerState, type Readiness, type Reply, type Source, type Work, type Worker } from './work.ts'
 
 /** Milliseconds for the items of a map that travel together, and for the few towards the end. */
 const PIECE_TIME = 4
@@ -20,65 +22,12 @@ const LEAST_TIME = 0.25
 /** At most so many times the items before, which may have been quick ones. */
 const GROWTH = 8
 const MOST_ITEMS = 65_536
-/** A worker gets further calls early if it probably needs at most so many milliseconds for them, and at least so many for each. */
-const [SHORT, LEAST_PACE] = [1, 0.02]
-/** The numbers of a worker's pieces begin again after this one. */
-const LAST_ID = 2 ** 30
+/** The queue holds one call of a task for each place, and as many more as the workers do in so many milliseconds. */
+const QUEUE_TIME = 1
 /** Milliseconds that a task has to end after it was given up. */
 const GRACE = 250
 /** A worker with such a task and others is asked every so many milliseconds whether it reacts, and has to answer one of so many times. */
 const [STEP, STEPS] = [1000, 5]
-
-class WorkerState {
-  readonly worker: Worker
-  /** By their numbers. */
-  readonly works = new Map<number, Work>()
-  /** The latest work, until its task ends or returns a promise. */
-  starting: Work | undefined
-  /** The calls that it begins after that one. */
-  readonly early: Work[] = []
-  latestId = 0
-  isClosing = false
-  /** Questions since the latest sign of life. */
-  unanswered = 0
-  watch: NodeJS.Timeout | undefined
-
-  constructor(worker: Worker) {
-    this.worker = worker
-  }
-
-  /** Tasks that it may get. */
-  get room(): number {
-    return this.isClosing ? 0 : this.worker.places - this.works.size
-  }
-
-  get takesEarly(): boolean {
-    const { takesEarly, places } = this.worker
-    if (takesEarly !== true || this.isClosing || this.starting?.source.isCall !== true) return false
-    // With one place, each call begins when the one before has ended. With several, it does not wait for that.
-    return places === 1 || this.early.length < this.room
-  }
-
-  /** The worker has begun this early call, and so all before it. */
-  reach(id: number): void {
-    for (let left = this.early.findIndex((work) => work.id === id); left >= 0; left--) this.beginNext()
-  }
-
-  /** The worker begins its next early call now, if it has one. */
-  beginNext(): void {
-    const next = this.early.shift()
-    this.starting = next
-    if (next === undefined) return
-    next.worker = this.worker
-    this.works.set(next.id, next)
-  }
-
-  get overdue(): number {
-    let overdue = 0
-    for (const { isOverdue } of this.works.values()) if (isOverdue) overdue++
-    return overdue
-  }
-}
 
 export class Dealer {
   /** The last of them has got the latest work. */
@@ -89,8 +38,10 @@ export class Dealer {
   readonly #again = new Set<Work>()
   /** Milliseconds for one item of each task. */
   readonly #pace = new Map<string, number>()
-  /** Milliseconds for which a call of each task keeps its worker from beginning the next one. */
-  readonly #delay = new Map<string, number>()
+  #takers: Takers | undefined
+  /** Maps have their turn after this round of the queue. */
+  #mapRound = 0
+  #latestId = 0
   /** For each call and map that the program waits for: ends it with an error. */
   readonly #waiting = new Set<(error: unknown) => void>()
   readonly #alive: NodeJS.Timeout | undefined
@@ -112,8 +63,19 @@ export class Dealer {
     this.#alive = alive
   }
 
+  get queue(): CallQueue | undefined {
+    return this.#takers?.queue
+  }
+
+  /** The owner of the queue sets it before any worker takes calls from it, and removes it before it closes its file. */
+  set queue(queue: CallQueue | undefined) {
+    this.#takers = queue && new Takers(queue, (work, rank) => this.#lose(work, `rank ${rank} was ended`))
+  }
+
   add(worker: Worker): void {
-    this.#workers.set(worker, new WorkerState(worker))
+    const state = new WorkerState(worker)
+    this.#workers.set(worker, state)
+    this.#takers?.add(state)
     this.#deal()
   }
 
@@ -170,7 +132,7 @@ export class Dealer {
   /** Workers, and what has become of all calls and items. */
   get state() {
     let running = 0
-    for (const { works } of this.#workers.values()) for (const { left } of works.values()) running += left
+    for (const state of this.#workers.values()) running += state.running
     // These wait only until a worker is ready for its next task.
     const starting = Math.min(this.#waitingCalls, this.#room)
     let waiting = this.#waitingCalls - starting
@@ -191,8 +153,8 @@ export class Dealer {
     let calls = 0
     for (const { isCall, remaining } of this.#line) if (isCall) calls += remaining
     for (const { source } of this.#again) if (source.isCall) calls++
-    for (const { early } of this.#workers.values()) for (const { isOver } of early) if (!isOver) calls++
-    return calls
+    for (const { ahead } of this.#workers.values()) calls += ahead
+    return calls + (this.queue?.size ?? 0)
   }
 
   get #room(): number {
@@ -206,73 +168,80 @@ export class Dealer {
     // The items of a map may come from a generator of the program, which may call tasks.
     if (this.#isDealing) return
     this.#isDealing = true
-    for (;;) {
-      const state = this.#choose()
-      const work = state && (this.#recall(performance.now() - PIECE_TIME) ?? this.#next(state.worker) ?? this.#recall())
-      if (work === undefined) break
-      this.#start(state as WorkerState, work)
+    const takers = this.#takers
+    if (takers !== undefined) this.#fill(takers)
+    for (let state = this.#choose(); state !== undefined && this.#occupy(state);) state = this.#choose()
+    if (takers !== undefined) {
+      const hasMaps = this.#hasMaps
+      if (!hasMaps) this.#mapRound = takers.queue.round + 1
+      // Maps, and what another worker has left, need a worker that is ready.
+      takers.spread(!hasMaps && this.#again.size === 0)
     }
-    const now = performance.now()
-    while (this.#line.size > 0 && this.#giveEarly(now));
     this.#isDealing = false
-  }
-
-  /** Takes back a call that a worker got early before this time. Not from `receiver`, which would begin it after its later ones. */
-  #recall(before = Infinity, receiver?: WorkerState): Work | undefined {
-    for (const state of this.#workers.values())
-      for (const work of state.early) {
-        if (work.givenAt >= before || state === receiver) break
-        if (this.#takeBack(state, work)) return work
-      }
-    return undefined
-  }
-
-  /** Returns false if the worker has begun it. */
-  #takeBack(state: WorkerState, work: Work): boolean {
-    const items = state.worker.recall?.(work.id)
-    if (items === undefined) return false
-    work.items = items
-    work.givenAt = 0
-    state.early.splice(state.early.indexOf(work), 1)
-    return true
-  }
-
-  /** Others get the calls that the worker has not begun. */
-  #takeAllBack(state: WorkerState): void {
-    for (const work of [...state.early]) if (this.#takeBack(state, work) && !work.isOver) this.#again.add(work)
-  }
-
-  /** Gives the next call to the worker that will probably be free first. Returns false if none may have it. */
-  #giveEarly(now: number): boolean {
-    // Maps, and what another worker has left, have their turn when a worker is free.
-    const [source] = this.#again.size > 0 ? [] : this.#line
-    if (source?.isCall !== true) return false
-    let [first, least]: [WorkerState | undefined, number] = [undefined, SHORT]
-    for (const state of this.#workers.values()) {
-      if (!state.takesEarly) continue
-      const delay = this.#delay.get(state.starting?.source.task ?? '') ?? Infinity
-      const time = Math.max(delay, LEAST_PACE) * (state.early.length + 1)
-      if (time <= least) [first, least] = [state, time]
-    }
-    const work = first && (this.#recall(now - PIECE_TIME, first) ?? this.#next(first.worker))
-    if (first === undefined || work === undefined || !this.#send(first, work, true)) return false
-    work.givenAt = performance.now()
-    first.early.push(work)
-    return true
   }
 
   /** Of the workers with the fewest tasks, the one that has worked last, because it answers most quickly. */
   #choose(): WorkerState | undefined {
     let best: WorkerState | undefined
     for (const state of this.#workers.values()) {
-      if (state.room === 0 || state.starting !== undefined) continue
-      if (state.worker.isCaller && this.#workers.size > 1) continue
+      if (!state.isReady || (state.worker.isCaller && this.#workers.size > 1)) continue
       if (best === undefined || state.works.size <= best.works.size) best = state
     }
     return best
   }
 
-  #next({ isCaller }: Worker): Work | undefined {
+  /** Gives a worker that is ready a work or a permit. Returns false if there is nothing to do. */
+  #occupy(state: WorkerState): boolean {
+    const { worker } = state
+    const takers = this.#takers?.needWorker === true ? this.#takers : undefined
+    const isQueuesTurn =
+      takers !== undefined && this.#again.size === 0 && (!this.#hasMaps || takers.queue.nextRound <= this.#mapRound)
+    const work = isQueuesTurn ? undefined : this.#next(worker, takers !== undefined)
+    if (work !== undefined) {
+      this.#mapRound = this.queue?.nextRound ?? 0
+      this.#start(state, work)
+    } else if (takers === undefined) return false
+    else if (worker.taker !== undefined) takers.permit(state, 1)
+    else {
+      const call = takers.shift()
+      if (call !== undefined) this.#start(state, call)
+    }
+    this.#workers.delete(worker)
+    this.#workers.set(worker, state)
+    return true
+  }
+
+  get #hasMaps(): boolean {
+    for (const { isCall } of this.#line) if (!isCall) return true
+    return false
+  }
+
+  /** Moves the next calls into the queue. */
+  #fill(takers: Takers): void {
+    const { queue } = takers
+    takers.sweep()
+    if (this.#line.size === 0) return
+    const { places } = this
+    const room = this.#room
+    // A source that goes to the end of the line comes again in this loop.
+    for (const source of this.#line) {
+      if (queue.isFull) return
+      const most = places * (1 + QUEUE_TIME / (this.#pace.get(source.task) ?? Infinity))
+      if (!source.isCall || queue.countOf(source) >= most) continue
+      const call = this.#nextOf(source)
+      if (call === undefined) continue
+      call.id = ++this.#latestId
+      try {
+        queue.add(call, queue.size < room)
+        call.wasQueued = true
+      } catch (error) {
+        this.#refuse(call, error)
+      }
+    }
+  }
+
+  /** @param hasQueued calls wait in the queue, which no later one may pass */
+  #next({ isCaller }: Worker, hasQueued: boolean): Work | undefined {
     for (const work of this.#again) {
       this.#again.delete(work)
       if (work.deaths === 0 || !isCaller) return work
@@ -281,14 +250,20 @@ export class Dealer {
       this.#fail(work, new MpiError('ERR_RANK_FAILED', text, { operation: task }))
     }
     for (const source of this.#line) {
-      this.#line.delete(source)
-      const work = source.next(source.options.chunkSize ?? this.#fit(source))
-      if (work === undefined) continue
-      source.size = work.items.length
-      if (source.remaining > 0) this.#line.add(source)
-      return work
+      const work = hasQueued && source.isCall ? undefined : this.#nextOf(source)
+      if (work !== undefined) return work
     }
     return undefined
+  }
+
+  /** The source has its turn, and goes to the end of the line. */
+  #nextOf(source: Source): Work | undefined {
+    this.#line.delete(source)
+    const work = source.next(source.options.chunkSize ?? this.#fit(source))
+    if (work === undefined) return undefined
+    source.size = work.items.length
+    if (source.remaining > 0) this.#line.add(source)
+    return work
   }
 
   #fit({ task, isCall, size, remaining }: Source): number {
@@ -298,35 +273,26 @@ export class Dealer {
     return Math.max(1, Math.floor(Math.min(share, PIECE_TIME / pace, GROWTH * size, MOST_ITEMS)))
   }
 
-  /** Returns false if a message cannot carry the items. Then the work has failed. Also if there is no room for an early one, which waits. */
-  #send(state: WorkerState, work: Work, isEarly: boolean): boolean {
-    const { source, items, done, isLimited } = work
-    const { task, isCall } = source
-    const piece = { task, isCall, items: done === 0 ? items : items.slice(done) }
-    do state.latestId = (state.latestId % LAST_ID) + 1
-    while (state.works.has(state.latestId))
-    work.id = state.latestId
-    try {
-      const isSent = state.worker.send(work.id, piece, isLimited, isEarly)
-      if (!isSent) this.#again.add(work)
-      return isSent
-    } catch (error) {
-      this.#fail(work, nameValue(error, isCall ? `${task}: arguments` : `${task}.map: item`, items))
-      return false
-    }
-  }
-
   #start(state: WorkerState, work: Work): void {
-    const { worker, works } = state
-    const { options } = work.source
-    if (!this.#send(state, work, false)) return
-    work.worker = worker
-    works.set(work.id, work)
-    state.starting = work
-    this.#workers.delete(worker)
-    this.#workers.set(worker, state)
+    const { source, items, done, isLimited } = work
+    const { task, isCall, options } = source
+    work.id = ++this.#latestId
+    this.#takers?.forgetVacancy(state)
+    try {
+      state.worker.send(work.id, { task, isCall, items: done === 0 ? items : items.slice(done) }, isLimited)
+    } catch (error) {
+      return this.#refuse(work, error)
+    }
+    state.begin(work)
+    state.sent = work
     this.#limit(work)
     if (options.signal !== undefined) work.forgetSignal = onAbort(options.signal, () => this.giveUp(work))
+  }
+
+  /** A message cannot carry the items of the work. */
+  #refuse(work: Work, error: unknown): void {
+    const { task, isCall } = work.source
+    this.#fail(work, nameValue(error, isCall ? `${task}: arguments` : `${task}.map: item`, work.items))
   }
 
   /** Gives the map up if its next item takes too long. */
@@ -350,14 +316,17 @@ export class Dealer {
     work.reject(error)
   }
 
-  /** The task of a piece has returned a promise, `time` ms after it began. */
-  started(worker: Worker, id: number, time: number, isFull = false): void {
+  ready(worker: Worker, { awaiting, unused, isFull }: Readiness): void {
     const state = this.heard(worker)
     if (state === undefined) return
-    state.reach(id)
-    if (state.starting?.id === id) this.#goOn(state, state.starting, time)
+    this.#takers?.sweep()
+    for (const id of awaiting) {
+      const work = state.works.get(id)
+      if (work !== undefined) state.endStart(work)
+    }
+    state.permits -= unused
     state.isClosing ||= isFull
-    if (state.isClosing) this.#takeAllBack(state)
+    this.#judge(state)
     this.#deal()
   }
 
@@ -367,13 +336,14 @@ export class Dealer {
     return state
   }
 
-  replied(worker: Worker, id: number, { results, time, thrown, isLast, isFull = false }: Reply): void {
+  replied(worker: Worker, id: number, reply: Reply): void {
+    const { results, time, thrown, isLast, isFull = false, takesNext = false } = reply
     const state = this.heard(worker)
-    if (state?.works.has(id) === false) state.reach(id)
+    if (state?.works.has(id) === false) this.#takers?.sweep()
     const work = state?.works.get(id)
     if (state === undefined || work === undefined) return
     const { done, isOver } = work
-    if (results.length > 0) noteTime(this.#pace, work.source.task, time / results.length)
+    if (results.length > 0) this.#notePace(work.source.task, time / results.length)
     work.done += results.length
     if (!isOver) this.#done += results.length
     if (thrown !== undefined && !isOver) {
@@ -384,7 +354,8 @@ export class Dealer {
     if (isLast) {
       state.works.delete(id)
       this.#release(work)
-      if (state.starting === work) this.#goOn(state, work, time)
+      state.endStart(work)
+      if (takesNext) state.permits++
       this.#judge(state)
       // The worker goes on while the program gets the results.
       this.#deal()
@@ -392,10 +363,9 @@ export class Dealer {
     if (results.length > 0 && !isOver) work.resolve(results, done)
   }
 
-  /** The latest work of a worker has kept it for `time` ms. Now it can begin the next one. */
-  #goOn(state: WorkerState, { source }: Work, time: number): void {
-    if (source.isCall) noteTime(this.#delay, source.task, time)
-    state.beginNext()
+  /** The estimate of a task's time rises at once, and falls slowly. */
+  #notePace(task: string, time: number): void {
+    this.#pace.set(task, Math.max(time, (time + (this.#pace.get(task) ?? time)) / 2))
   }
 
   /** Its worker does no more for the work. The rest of it waits for another one. */
@@ -429,12 +399,7 @@ export class Dealer {
   giveUp(work: Work): void {
     const { isOver } = work
     this.#again.delete(work)
-    for (const state of this.#workers.values()) {
-      if (!state.early.includes(work) || this.#takeBack(state, work)) continue
-      work.worker = state.worker
-      // The worker may never tell that it has begun. With one place, its reply to the call before is on its way.
-      if (state.worker.places > 1) state.reach(work.id)
-    }
+    if (work.wasQueued && !isOver) this.#takers?.withdraw(work)
     const { worker } = work
     this.#abandon(work)
     if (worker?.end === undefined || isOver) return
@@ -453,8 +418,11 @@ export class Dealer {
   #judge(state: WorkerState): void {
     const { works, overdue, worker } = state
     if (overdue > 0 && 2 * overdue >= worker.places) state.isClosing = true
-    if (state.isClosing) this.#takeAllBack(state)
-    if (overdue === works.size && (overdue > 0 || state.isClosing)) this.#end(state, 'was ended')
+    if (overdue === 0 && !state.isClosing) return
+    if (!state.isClosing && overdue < works.size) return this.#watch(state)
+    state.isClosing = true
+    const isExcluded = this.#takers?.exclude(worker) ?? true
+    if (isExcluded && overdue === works.size) this.#end(state, 'was ended')
     else if (overdue > 0) this.#watch(state)
   }
 
@@ -478,32 +446,28 @@ export class Dealer {
     worker.end?.()
   }
 
-  /** @param hasBegun false if it had not begun its latest work yet. A worker that `keepsItems` is asked for that */
+  /** @param hasBegun false if it is known that it had not begun the work that was sent last */
   died(worker: Worker, how: string, hasBegun = true): void {
     const state = this.#workers.get(worker)
+    this.#takers?.remove(worker)
     if (state === undefined) return
     this.#workers.delete(worker)
     clearInterval(state.watch)
-    const { starting } = state
-    this.#takeAllBack(state)
-    const items = starting && worker.recall?.(starting.id)
-    if (items !== undefined && starting?.source.isCall === true) starting.items = items
-    const unbegun = items !== undefined || !hasBegun ? starting : undefined
-    for (const work of [...state.works.values(), ...state.early]) {
-      const isLost = !work.isOver && work !== unbegun
-      if (isLost && ++work.deaths > work.retries) {
-        const { task } = work.source
-        const tries = work.deaths === 1 ? '' : `, the last of ${work.deaths} attempts`
-        const text = `${worker.name} ${how} while it ran the task ${task}${tries}`
-        this.#fail(work, new MpiError('ERR_RANK_FAILED', text, { operation: task }))
-      }
-      this.#release(work)
-    }
+    const unbegun = !hasBegun || worker.withdraw?.() === true ? state.sent : undefined
+    for (const work of state.works.values())
+      if (work === unbegun) this.#release(work)
+      else this.#lose(work, `${worker.name} ${how}`)
     this.#deal()
   }
-}
 
-/** The estimate of a task's time rises at once, and falls slowly. */
-function noteTime(times: Map<string, number>, task: string, time: number): void {
-  times.set(task, Math.max(time, (time + (times.get(task) ?? time)) / 2))
+  /** The worker of a work has died. The work fails, or waits for another one. */
+  #lose(work: Work, what: string): void {
+    if (!work.isOver && ++work.deaths > work.retries) {
+      const { task } = work.source
+      const tries = work.deaths === 1 ? '' : `, the last of ${work.deaths} attempts`
+      const text = `${what} while it ran the task ${task}${tries}`
+      this.#fail(work, new MpiError('ERR_RANK_FAILED', text, { operation: task }))
+    }
+    this.#release(work)
+  }
 }

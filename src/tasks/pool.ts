@@ -162,7 +162,6 @@ function workerOn(ranks: Communicator, rank: number, dealer: Dealer, tasks: Task
         () => false,
       )
       void receive(id, isLimited)
-      return true
     },
     leave() {
       ranks.send({ isOver: true }, rank, ORDER).catch(() => {})

@@ -151,7 +151,7 @@ class CallSource implements Source {
         call.reject(error)
       }
       const end = (code: 'ERR_TIMEOUT' | 'ERR_ABORTED', how: string, facts?: { readonly cause: unknown }): void => {
-        // Only now is it known whether a worker has begun a call that it got early.
+        // Only now is it known whether a worker has taken the call from the queue.
         dealer.giveUp(call)
         const where = call.worker === undefined ? 'it had not started' : `it was running on ${call.worker.name}`
         const error = new MpiError(code, `the task ${task} ${how}; ${where}`, { operation: task, ...facts })
@@ -168,8 +168,7 @@ class CallSource implements Source {
       this.#waiting.add(call)
       dealer.offer(this)
       // The program may change its arguments while the call waits, or before it is sent again.
-      const isKept = call.worker?.keepsItems === true || call.givenAt > 0
-      if (!isKept || call.retries > 0) call.items = [copyArguments(values)]
+      if (!call.wasQueued || call.retries > 0) call.items = [copyArguments(values)]
     })
   }
 }

@@ -30,8 +30,8 @@ export interface Client {
   readonly send: (reply: Reply) => boolean | Promise<boolean>
   /** An item starts. */
   readonly onStart?: () => void
-  /** Its task has returned a promise, `time` ms after the piece began or its latest reply. @param awaited so many tasks have */
-  readonly onAwait?: (awaited: number, time: number) => void
+  /** Its task has returned a promise. @param awaited so many tasks have */
+  readonly onAwait?: (awaited: number) => void
   /** Whether this process has done enough, or has grown too large. */
   readonly isFull?: () => boolean
 }
@@ -61,7 +61,7 @@ async function performHere(tasks: Tasks, { task, isCall, items }: Piece, client:
           const waiting = { place: `the task ${task} on rank ${rank}` }
           awaited.add(waiting)
           if (!process.listeners('beforeExit').includes(endUnsettled)) process.on('beforeExit', endUnsettled)
-          client.onAwait?.(awaited.size, performance.now() - since)
+          client.onAwait?.(awaited.size)
           try {
             result = await Promise.resolve(result)
           } finally {

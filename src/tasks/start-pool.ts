@@ -7,16 +7,19 @@ import { once } from 'node:events'
 import { createServer, type Server, type Socket } from 'node:net'
 import * as path from 'node:path'
 import { fileURLToPath, pathToFileURL } from 'node:url'
+import { isDeepStrictEqual } from 'node:util'
 import { MpiError } from '../errors.ts'
 import type { LaunchSettings } from '../launcher/index.ts'
 import type { Enclosure } from '../protocol/control.ts'
-import { openFile, type FileOffer } from '../transport/shared-memory/memory-file.ts'
+import type { FileOffer } from '../transport/shared-memory/memory-file.ts'
+import { CallQueue } from './call-queue.ts'
 import { Dealer } from './dealer.ts'
 import { Topic, PoolConnection, socketPath, writeTo, type PoolRequest } from './pool-connection.ts'
 import { PoolState } from './pool-state.ts'
 import { checkSettings, createRemotes, type PoolOptions, type Remotes } from './remotes.ts'
+import { RoomFile } from './rooms.ts'
 import { reviveThrown, type Thrown } from './thrown.ts'
-import type { Piece, Reply, Worker } from './work.ts'
+import type { Piece, Readiness, Reply, Worker } from './work.ts'
 
 type Launching = Omit<LaunchSettings, 'program' | 'arguments' | 'input' | 'stdin' | 'signal' | 'timeout'>
 
@@ -124,7 +127,20 @@ export interface RankSettings extends Pick<PoolSettings, 'tasksPerRank' | 'memor
   readonly concurrency: number
   /** Each job of the pool has a number. The first job has all ranks, the others replace one each. */
   readonly job: number
+  /** The file of the pool's `CallQueue`. */
+  readonly queue: FileOffer | undefined
 }
+
+/** What a rank tells when it has loaded the module. */
+export interface Loaded {
+  readonly tasks: readonly string[]
+  /** The file for large values. */
+  readonly file: FileOffer | undefined
+  /** It has opened the file of the queue. */
+  readonly hasQueue: boolean
+}
+
+type Limits = Omit<RankSettings, 'job' | 'queue'>
 
 /** A rank of the pool, as the dealer sees it. */
 class RankProcess implements Worker {
@@ -139,8 +155,8 @@ class RankProcess implements Worker {
   readonly #pool: RankPool
   readonly #kill: () => void
   readonly connection: PoolConnection
-  /** Calls and items that it may still get, see `tasksPerRank`. */
-  #left: number
+  readonly #rank: number
+  taker: number | undefined
   /** The names of its tasks, as soon as it has loaded the module. */
   tasks: readonly string[] | undefined
   readonly #server: Server
@@ -159,10 +175,10 @@ class RankProcess implements Worker {
   constructor(pool: RankPool, rank: number, address: string, kill: () => void) {
     this.name = `rank ${rank}`
     this.places = pool.limits.concurrency
-    this.#left = pool.limits.tasksPerRank ?? Infinity
+    this.#rank = rank
     this.connection = new PoolConnection(
       (bytes, length) => this.#write(bytes, length),
-      (kind, id, number, value) => this.#hear(kind, Math.abs(id), number, value()),
+      (kind, id, number, value) => this.#hear(kind, id, number, value()),
     )
     this.#pool = pool
     this.#kill = kill
@@ -182,37 +198,24 @@ class RankProcess implements Worker {
       .unref()
   }
 
-  /** A rank on another host cannot tell what it has begun. One with several places may refuse a call because it has done enough. */
-  get keepsItems(): boolean {
-    return this.connection.file !== undefined && (this.places === 1 || this.#left === Infinity)
-  }
-
-  get takesEarly(): boolean {
-    return this.keepsItems && this.#left > 0
-  }
-
-  send(id: number, { task, isCall, items }: Piece, _isLimited: boolean, isEarly: boolean): boolean {
-    const { connection } = this
+  send(id: number, { task, isCall, items }: Piece): void {
     const number = this.tasks?.indexOf(task) ?? -1
     if (number < 0)
       throw new Error(`${this.name} has no task ${task}, because the module has changed since the pool started`)
-    const [kind, value] = isCall ? [Topic.call, items[0]] : [Topic.items, items]
-    if (!this.keepsItems) connection.send(kind, -id, number, value)
-    else if (!connection.offer(kind, id, number, value, isEarly)) return false
-    this.#left -= items.length
+    this.connection.send(isCall ? Topic.call : Topic.items, id, number, isCall ? items[0] : items)
     this.#hasNewPiece = true
-    return true
   }
 
-  recall(id: number): readonly unknown[] | undefined {
-    const values = this.connection.recall(id)
-    if (values === undefined) return undefined
-    this.#left++
-    return [values]
+  permit(count: number): void {
+    this.#tell(Topic.take, 0, count)
+  }
+
+  withdraw(): boolean {
+    return this.connection.withdraw()
   }
 
   leave(id: number): void {
-    this.#tell(Topic.leave, this.keepsItems ? id : -id)
+    this.#tell(Topic.leave, id)
   }
 
   ask(): void {
@@ -227,8 +230,8 @@ class RankProcess implements Worker {
     setTimeout(this.#kill, GRACE).unref()
   }
 
-  #tell(kind: number, id = 0): void {
-    this.connection.send(kind, id)
+  #tell(kind: number, id = 0, number = 0): void {
+    this.connection.send(kind, id, number)
     this.#hasNewPiece = false
   }
 
@@ -254,19 +257,25 @@ class RankProcess implements Worker {
     const { dealer, file } = this.#pool
     switch (kind) {
       case Topic.result:
-        return dealer.replied(this, id, { results: [value], time: number, thrown: undefined, isLast: true })
+      case Topic.resultAndNext: {
+        const takesNext = kind === Topic.resultAndNext
+        return dealer.replied(this, id, { results: [value], time: number, thrown: undefined, isLast: true, takesNext })
+      }
       case Topic.last:
       case Topic.reply:
         return dealer.replied(this, id, value as Reply)
-      case Topic.awaits:
-        return dealer.started(this, id, number, value === true)
+      case Topic.ready:
+        return dealer.ready(this, value as Readiness)
       case Topic.reacts:
         return void dealer.heard(this)
       case Topic.loaded: {
-        const [names, offer] = value as [string[], FileOffer | undefined]
-        this.connection.file = offer && openFile(offer)
-        this.tasks = names
-        return this.#resolve(names)
+        // It comes too late: another attempt has taken its place.
+        if (this.isEnded) return
+        const { tasks, file: offer, hasQueue } = value as Loaded
+        this.connection.file = offer && RoomFile.open(offer)
+        if (hasQueue && this.#pool.sharesQueue(tasks)) this.taker = this.#rank
+        this.tasks = tasks
+        return this.#resolve(tasks)
       }
       case Topic.failed:
         void reviveThrown(value as Thrown).then((error) =>
@@ -275,10 +284,10 @@ class RankProcess implements Worker {
     }
   }
 
-  /** Its process has ended. Resolves when all that it had sent was read: with false if it has not read its latest piece, which was no offer. */
+  /** Its process has ended. Resolves when all that it had sent was read: with false if it has not read its latest piece. */
   async ended(): Promise<boolean> {
     if (this.#socket?.closed === false) await once(this.#socket, 'close')
-    return this.keepsItems || !(this.#hasNewPiece && this.#hasUnread)
+    return !(this.#hasNewPiece && this.#hasUnread)
   }
 
   /** Nobody may connect any more. */
@@ -308,13 +317,14 @@ export async function replace(start: () => Promise<void>, isClosed: () => boolea
 class RankPool {
   readonly dealer: Dealer
   readonly file: string
-  readonly limits: Omit<RankSettings, 'job'>
+  readonly limits: Limits
   readonly #settings: Partial<LaunchSettings>
   readonly #alive = setInterval(() => {}, 2 ** 30)
   readonly #jobs = new Set<Promise<unknown>>()
   /** All processes, also those that still load the module. */
   readonly #ranks = new Set<RankProcess>()
   readonly #state: PoolState
+  readonly #queueFile = RoomFile.create()
   #size = 0
   #launched = 0
   /** Milliseconds that the first ranks took to start. */
@@ -322,7 +332,7 @@ class RankPool {
   #closed: Promise<void> | undefined
   readonly #atEnd = (): void => void this.close()
 
-  constructor(file: string, settings: Partial<LaunchSettings>, limits: Omit<RankSettings, 'job'>) {
+  constructor(file: string, settings: Partial<LaunchSettings>, limits: Limits) {
     this.file = file
     this.limits = limits
     this.#settings = settings
@@ -337,6 +347,13 @@ class RankPool {
 
   get state() {
     return { ranks: this.#size, ...this.dealer.state }
+  }
+
+  /** Whether a rank with these tasks can take calls from the queue. The queue numbers the tasks as the first rank has them. */
+  sharesQueue(tasks: readonly string[]): boolean {
+    if (this.#queueFile === undefined || this.#closed !== undefined) return false
+    this.dealer.queue ??= new CallQueue(this.#queueFile, tasks)
+    return isDeepStrictEqual(tasks, this.dealer.queue.tasks)
   }
 
   /** Resolves with the names of the tasks when all ranks are ready. */
@@ -456,7 +473,11 @@ class RankPool {
       environment: {
         ...environment,
         NODE_OPTIONS: options.join(' ').trim(),
-        ZMPI_POOL: JSON.stringify({ ...this.limits, job: number } satisfies RankSettings),
+        ZMPI_POOL: JSON.stringify({
+          ...this.limits,
+          job: number,
+          queue: this.#queueFile?.offer,
+        } satisfies RankSettings),
         ZMPI_REPLACES: replaced === undefined ? '' : `${replaced} ${this.#size}`,
       },
     }
@@ -489,6 +510,8 @@ class RankPool {
     await Promise.allSettled(this.#jobs)
     this.#size = 0
     this.#state.close()
+    this.dealer.queue = undefined
+    this.#queueFile?.close()
     clearInterval(this.#alive)
   }
 }

@@ -20,6 +20,18 @@ export interface Reply {
   readonly isLast: boolean
   /** The worker has done enough or has grown too large, and wants to be replaced. */
   readonly isFull?: boolean
+  /** The worker keeps the place, as a permit for the next call of the queue. */
+  readonly takesNext?: boolean
+}
+
+/** A worker has begun all that it could. */
+export interface Readiness {
+  /** The pieces whose tasks have returned a promise since it last said so. */
+  readonly awaiting: readonly number[]
+  /** Permits for which it has found no call. */
+  readonly unused: number
+  /** As in `Reply`. */
+  readonly isFull: boolean
 }
 
 export interface Worker {
@@ -28,25 +40,100 @@ export interface Worker {
   /** It runs in the process that calls the tasks. So it works only if no other worker is left, on what has ended none. */
   readonly isCaller: boolean
   readonly places: number
-  /** It tells what a call holds that it has not begun. The program may have changed its own arguments. */
-  readonly keepsItems?: boolean
-  /** It may get further calls early, and begins them by itself, in order. */
-  readonly takesEarly?: boolean
+  /** Its rank, if it takes calls from the queue itself. */
+  readonly taker?: number | undefined
+  /** Lets it take so many calls from the queue. */
+  permit?(count: number): void
   /**
    * Gives it a piece. Throws when a message cannot carry the items.
-   * @param id the number of the piece among those of this worker, from 1 on
+   * @param id the number of the piece in its pool, from 1 on
    * @param isLimited the piece may be given up
-   * @param isEarly then it returns false if there is no room for the items
    */
-  send(id: number, piece: Piece, isLimited: boolean, isEarly: boolean): boolean
-  /** Takes a piece back, if it `keepsItems`. Returns the items of a call, or undefined if the worker has begun the piece. */
-  recall?(id: number): Piece['items'] | undefined
+  send(id: number, piece: Piece, isLimited: boolean): void
+  /** Takes its latest piece back. Returns false if the worker has begun it, or may have. */
+  withdraw?(): boolean
   /** Nobody needs the items of the piece that have not started. */
   leave?(id: number): void
   /** Asks for a sign of life, which `heard` gets. */
   ask?(): void
   /** Ends it, and replaces it. Without that, a task that was given up keeps its worker. */
   end?(): void
+}
+
+/** What the dealer knows of a worker. */
+export class WorkerState {
+  readonly worker: Worker
+  /** By their numbers. */
+  readonly works = new Map<number, Work>()
+  /** Works whose task has neither ended nor returned a promise. */
+  readonly starting = new Set<Work>()
+  /** The work that was sent to it, while that is starting. */
+  sent: Work | undefined
+  /** Calls that it may take from the queue. Below 0: it has taken so many whose permits are in replies that were not read. */
+  permits = 0
+  isClosing = false
+  /** Questions since the latest sign of life. */
+  unanswered = 0
+  watch: NodeJS.Timeout | undefined
+
+  constructor(worker: Worker) {
+    this.worker = worker
+  }
+
+  /** Tasks that it may begin, with or without the permits that it has. */
+  get room(): number {
+    return this.isClosing ? 0 : Math.max(0, this.worker.places - this.works.size)
+  }
+
+  /** It can begin a task at once. */
+  get isReady(): boolean {
+    return this.room > 0 && this.permits === 0 && this.starting.size === 0
+  }
+
+  /** Not while a work is on its way to it, which a later call would pass. */
+  get takesPermits(): boolean {
+    return !this.isClosing && this.sent === undefined
+  }
+
+  /** Its places that are taken or reserved. */
+  get load(): number {
+    return this.works.size + this.permits
+  }
+
+  /** Calls and items for which somebody waits. */
+  get running(): number {
+    return this.#left - this.ahead
+  }
+
+  /** Calls that count as waiting, until the replies of the calls before them were read. */
+  get ahead(): number {
+    const beyond = this.works.size - this.worker.places
+    return beyond > 0 ? Math.min(beyond, this.#left) : 0
+  }
+
+  get #left(): number {
+    let all = 0
+    for (const { left } of this.works.values()) all += left
+    return all
+  }
+
+  begin(work: Work): void {
+    work.worker = this.worker
+    this.works.set(work.id, work)
+    this.starting.add(work)
+  }
+
+  /** The work does not keep the worker from beginning another one any more. */
+  endStart(work: Work): void {
+    this.starting.delete(work)
+    if (this.sent === work) this.sent = undefined
+  }
+
+  get overdue(): number {
+    let overdue = 0
+    for (const { isOverdue } of this.works.values()) if (isOverdue) overdue++
+    return overdue
+  }
 }
 
 /** The calls of a task, or a map. */
@@ -83,12 +170,12 @@ export class Work {
   readonly reject: (error: unknown) => void
   /** It may be given up. */
   isLimited = true
-  /** Its number at the worker that got it last. */
+  /** It gets a new number whenever it goes to a worker or into the queue. */
   id = 0
   done = 0
   deaths = 0
-  /** When a worker got it early; 0 if it is with none. */
-  givenAt = 0
+  /** It was put into the queue, which has a copy of its arguments. */
+  wasQueued = false
   /** Nobody waits for it any more. It is counted as failed. */
   isOver = false
   worker: Worker | undefined

@@ -7,12 +7,14 @@ import { allowFailure, world } from '../index.ts'
 import { LARGE, type Enclosure } from '../protocol/control.ts'
 import { loadNative } from '../transport/native.ts'
 import { setImmediate as inNextTurn } from '../transport/timers.ts'
+import { hasSurplus, leavePlace, takeCall } from './call-queue.ts'
 import { Topic, PoolConnection, socketPath, writeTo, type PoolRequest, type WriteBytes } from './pool-connection.ts'
 import { shareWithPool } from './pool-state.ts'
+import { RoomFile } from './rooms.ts'
 import { perform, type Client, type Tasks } from './server.ts'
-import type { RankSettings } from './start-pool.ts'
+import type { Loaded, RankSettings } from './start-pool.ts'
 import { describeThrown } from './thrown.ts'
-import type { Reply } from './work.ts'
+import type { Readiness, Reply } from './work.ts'
 
 const settings = JSON.parse(process.env['ZMPI_POOL'] ?? '') as RankSettings
 const { concurrency } = settings
@@ -39,42 +41,78 @@ const isFull = (): boolean => begun >= tasksPerRank || (memoryPerRank < Infinity
 
 /** The pieces that run, and whether their other items are needed. */
 const needed = new Map<number, boolean>()
-const clientAt = (id: number): Client => ({
+/** It has told the pool that it wants to be replaced. */
+let isClosing = false
+
+/** @param isQueued the piece is a call from the queue */
+const clientAt = (id: number, isQueued: boolean): Client => ({
   rank,
   isFull,
   onStart: () => void begun++,
-  onAwait(awaited, time) {
+  onAwait(awaited) {
     // If all places are taken, and nothing can wake their tasks, Node ends this process.
     stream.listen(awaited < concurrency)
-    if (concurrency > 1 && id === latest) tellAwaits(id, time)
+    if (concurrency === 1) return
+    awaiting.add(id)
+    goOnSoon()
   },
   send(reply) {
     const { results, time, thrown, isLast } = reply
     stream.listen(true)
+    isClosing ||= reply.isFull === true
+    const takesNext = isQueued && !isClosing && hasSurplus(queue as RoomFile)
+    if (isQueued && !takesNext) leavePlace(queue as RoomFile, rank)
     if (!isLast) connection.send(Topic.reply, id, 0, reply)
     else if (results.length !== 1 || thrown !== undefined || reply.isFull === true)
-      connection.send(Topic.last, id, 0, reply)
-    else connection.send(Topic.result, id, time, results[0])
-    if (isLast) needed.delete(id)
-    stayAwake()
-    return !isLast && isNeeded(id)
+      connection.send(Topic.last, id, 0, { ...reply, takesNext })
+    else connection.send(takesNext ? Topic.resultAndNext : Topic.result, id, time, results[0])
+    if (!isLast) return isNeeded(id)
+    needed.delete(id)
+    awaiting.delete(id)
+    if (takesNext) {
+      kept++
+      goOnSoon()
+    } else stayAwake()
+    return false
   },
 })
 
-/** The piece that has begun last. */
-let latest = 0
-/** The latest piece whose task has returned a promise, until the pool was told. */
-let awaits: { readonly id: number; readonly time: number } | undefined
+/** What the pool has not been told yet, see `Readiness`. */
+const awaiting = new Set<number>()
+let unused = 0
+/** Places that this rank has kept for the next calls of the queue. */
+let kept = 0
+let isGoingOn = false
 
-/** One message tells of all pieces that have arrived together. */
-function tellAwaits(id: number, time: number): void {
-  if (awaits === undefined) void Promise.resolve().then(sendAwaits)
-  awaits = { id, time }
+/** The event loop has a turn between two calls of a place. So timers run, and an error that a task has left behind costs no other call. */
+function goOnSoon(): void {
+  if (!isGoingOn) inNextTurn(goOn)
+  isGoingOn = true
 }
 
-function sendAwaits(): void {
-  connection.send(Topic.awaits, awaits?.id, awaits?.time, isFull())
-  awaits = undefined
+function goOn(): void {
+  isGoingOn = false
+  const permits = kept
+  kept = 0
+  takeCalls(permits)
+  if (awaiting.size === 0 && unused === 0) return
+  connection.send(Topic.ready, 0, 0, { awaiting: [...awaiting], unused, isFull: isFull() } satisfies Readiness)
+  awaiting.clear()
+  unused = 0
+}
+
+/** Begins calls from the queue. */
+function takeCalls(permits: number): void {
+  for (; permits > 0; permits--) {
+    const isFree = needed.size < concurrency && !isClosing && begun < tasksPerRank
+    const call = isFree ? takeCall(queue as RoomFile, rank) : undefined
+    if (call === undefined) break
+    void run(call.id, call.task, true, [call.values], true)
+  }
+  if (permits === 0) return
+  leavePlace(queue as RoomFile, rank)
+  unused += permits
+  goOnSoon()
 }
 
 /** Milliseconds for which a rank polls for the next piece. To wake it would take as long as a short task. */
@@ -107,44 +145,28 @@ async function isNeeded(id: number): Promise<boolean> {
   return needed.get(id) === true
 }
 
-/** With one place, this rank gets further pieces while it runs one. */
-const waiting: (() => Promise<void>)[] = []
-let isRunning = false
-
-async function runAll(): Promise<void> {
-  if (isRunning) return
-  isRunning = true
-  for (let next = waiting.shift(); next !== undefined; next = waiting.shift()) await next()
-  isRunning = false
-}
-
-function onMessage(kind: number, id: number, task: number, value: () => unknown): void {
-  if (kind === Topic.leave) {
+function onMessage(kind: number, id: number, number: number, value: () => unknown): void {
+  if (kind === Topic.take) takeCalls(number)
+  else if (kind === Topic.leave) {
     if (needed.has(id)) needed.set(id, false)
   } else if (kind === Topic.ask) connection.send(Topic.reacts)
   else if (kind === Topic.end) {
     // Exit listeners run, and Node writes coverage and profiles. SIGTERM comes if this process computes.
     process.on('SIGTERM', () => {})
     process.exit()
-  } else if (concurrency > 1) void run(kind, id, task, value)
-  else {
-    waiting.push(() => run(kind, id, task, value))
-    void runAll()
-  }
+  } else if (connection.begin()) onPiece(kind === Topic.call, id, number, value())
 }
 
-async function run(kind: number, id: number, task: number, value: () => unknown): Promise<void> {
-  if (id > 0 && !connection.take(id)) return
-  if (begun >= tasksPerRank) {
-    // The piece has crossed the news that this rank has done enough.
-    const reply: Reply = { results: [], time: 0, thrown: undefined, isLast: true, isFull: true }
-    return connection.send(Topic.last, id, 0, reply)
-  }
-  latest = id
+function onPiece(isCall: boolean, id: number, task: number, value: unknown): void {
+  if (begun < tasksPerRank) return void run(id, task, isCall, isCall ? [value] : (value as unknown[]), false)
+  // The piece has crossed the news that this rank has done enough.
+  const reply: Reply = { results: [], time: 0, thrown: undefined, isLast: true, isFull: true }
+  connection.send(Topic.last, id, 0, reply)
+}
+
+function run(id: number, task: number, isCall: boolean, items: readonly unknown[], isQueued: boolean): Promise<void> {
   needed.set(id, true)
-  const isCall = kind === Topic.call
-  const items = isCall ? [value()] : (value() as unknown[])
-  await perform(tasks, { task: names[task] ?? '', isCall, items }, clientAt(id))
+  return perform(tasks, { task: names[task] ?? '', isCall, items }, clientAt(id, isQueued))
 }
 
 async function load(): Promise<Tasks> {
@@ -179,7 +201,10 @@ const isNear = await new Promise<boolean>((resolve) => {
 })
 const stream = isNear ? overSocket() : overControl()
 const connection = new PoolConnection(stream.write, onMessage)
-const offer = isNear ? connection.createFile() : undefined
+connection.file = isNear ? RoomFile.create() : undefined
+const queue = isNear && settings.queue !== undefined ? RoomFile.open(settings.queue) : undefined
+// Else the system would have to clear memory for each large argument.
+if (isNear && typeof native === 'object') native.keepFreedMemory()
 stream.listen(true)
 const tasks = await load().catch((error: unknown) => {
   connection.send(Topic.failed, 0, 0, describeThrown(error, rank, `the start of rank ${rank}`))
@@ -188,7 +213,11 @@ const tasks = await load().catch((error: unknown) => {
 })
 const names = Object.keys(tasks)
 session.serve()
-connection.send(Topic.loaded, 0, 0, [names, offer])
+connection.send(Topic.loaded, 0, 0, {
+  tasks: names,
+  file: connection.file?.offer,
+  hasQueue: queue !== undefined,
+} satisfies Loaded)
 
 interface Stream {
   readonly write: WriteBytes

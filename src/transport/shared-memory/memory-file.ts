@@ -5,7 +5,7 @@
 import * as fs from 'node:fs'
 import { hostname } from 'node:os'
 import { shareInProcess } from '../../package.ts'
-import { loadNative } from '../native.ts'
+import { loadNative, type Native } from '../native.ts'
 
 /** The memory of the arrays that a program shares with other ranks. */
 export const sharedMemory: WeakSet<object> = shareInProcess('shared memory', () => new WeakSet())
@@ -46,14 +46,27 @@ export interface FileOffer {
 export function createFile(isBounded = false, bytes = 0): { file: number; offer: FileOffer } | undefined {
   const native = loadNative()
   if (typeof native === 'string') return undefined
+  let file: number | undefined
   try {
-    const file = isBounded ? openNameless('/dev/shm', process.pid) : native.createFile()
+    file = isBounded ? openNameless('/dev/shm', process.pid) : openByNode(native)
     const content = String(Math.random())
     fs.writeSync(file, content)
     if (bytes > 0) fs.ftruncateSync(file, bytes)
     return { file, offer: { host: hostname(), path: pathOf(file), content } }
   } catch {
-    return undefined
+    return closeFile(file)
+  }
+}
+
+/** In a worker thread, Node warns when it closes a descriptor that it has not opened. */
+function openByNode(native: Native): number {
+  const file = native.createFile()
+  try {
+    const reopened = fs.openSync(`/proc/self/fd/${file}`, 'r+')
+    native.closeDescriptor(file)
+    return reopened
+  } catch {
+    return file
   }
 }
 

@@ -1,15 +1,18 @@
 import { mock } from 'node:test'
 import { setImmediate } from 'node:timers/promises'
 import { expect } from 'chai'
+import { CallQueue, hasSurplus, takeCall } from '../../../src/tasks/call-queue.ts'
 import { Dealer } from '../../../src/tasks/dealer.ts'
 import { createRemotes, type Remote } from '../../../src/tasks/remotes.ts'
 import type { Piece, Worker } from '../../../src/tasks/work.ts'
+import { FakeRooms } from './fake-rooms.ts'
 
 /** A worker that answers when the test says so. */
 class FakeWorker implements Worker {
   readonly name: string
   readonly isCaller = false
   readonly places: number
+  readonly taker: number | undefined
   readonly dealer: Dealer
   /** What it runs, by id. */
   readonly pieces = new Map<number, Piece>()
@@ -19,25 +22,25 @@ class FakeWorker implements Worker {
   /** Milliseconds that each piece takes. */
   time = 100
 
-  constructor(dealer: Dealer, name: string, places = 1) {
+  constructor(dealer: Dealer, name: string, places = 1, taker?: number) {
     this.dealer = dealer
     this.name = name
     this.places = places
-    dealer.add(this)
+    this.taker = taker
+    if (taker === undefined) dealer.add(this)
   }
 
   get oldest(): Piece | undefined {
     return [...this.pieces.values()][0]
   }
 
-  send(id: number, piece: Piece): boolean {
+  send(id: number, piece: Piece): void {
     this.pieces.set(id, piece)
-    return true
   }
 
-  /** The task of its latest piece returns a promise. */
-  awaits(time = 0.01): void {
-    this.dealer.started(this, [...this.pieces.keys()].at(-1) ?? 0, time)
+  /** The tasks of its pieces have returned promises. */
+  awaits(unused = 0): void {
+    this.dealer.ready(this, { awaiting: [...this.pieces.keys()], unused, isFull: false })
   }
 
   ask(): void {
@@ -49,57 +52,77 @@ class FakeWorker implements Worker {
   }
 
   /** Answers its oldest piece with what it got. */
-  answer(isFull = false): void {
+  answer(isFull = false, takesNext = false): void {
+    this.finish(isFull, takesNext)()
+  }
+
+  /** The same, but the dealer gets the reply only when the returned function is called. */
+  finish(isFull: boolean, takesNext: boolean): () => void {
     const [id = 0] = this.pieces.keys()
     const { items = [], isCall } = this.oldest ?? {}
     const results = items.map((item) => (isCall === true ? (item as unknown[])[0] : item))
     this.pieces.delete(id)
-    this.goOn()
-    this.dealer.replied(this, id, { results, time: this.time, thrown: undefined, isLast: true, isFull })
+    const reply = { results, time: this.time, thrown: undefined, isLast: true, isFull, takesNext }
+    return () => this.dealer.replied(this, id, reply)
   }
-
-  goOn(): void {}
 }
 
-/** A worker that begins its early pieces by itself. */
-class EarlyWorker extends FakeWorker {
-  readonly takesEarly = true
-  override time = 0.1
-  readonly offers = new Map<number, Piece>()
-  hasRoom = true
+const TASKS = ['task', 'other']
 
-  get early(): Piece[] {
-    return [...this.offers.values()]
+/** A worker that takes calls from the queue when the test says so. */
+class Taker extends FakeWorker {
+  readonly #rooms: FakeRooms
+  permits = 0
+
+  constructor(dealer: Dealer, rooms: FakeRooms, rank: number, places = 1) {
+    super(dealer, `rank ${rank}`, places, rank)
+    this.#rooms = rooms
+    dealer.add(this)
   }
 
-  override send(id: number, piece: Piece, _isLimited?: boolean, isEarly?: boolean): boolean {
-    if (isEarly !== true) return super.send(id, piece)
-    if (!this.hasRoom) return false
-    // The program may change the arguments afterwards.
-    this.offers.set(id, structuredClone(piece))
-    return true
+  permit(count: number): void {
+    this.permits += count
   }
 
-  recall(id: number): Piece['items'] | undefined {
-    const items = this.offers.get(id)?.items
-    this.offers.delete(id)
-    return items
+  /** Uses one permit, without telling. Returns the first argument of the call. */
+  take(): unknown {
+    const call = takeCall(this.#rooms, this.taker ?? 0)
+    if (call === undefined) return undefined
+    this.permits--
+    this.pieces.set(call.id, { task: TASKS[call.task] ?? '', isCall: true, items: [call.values] })
+    return (call.values as unknown[])[0]
   }
 
-  /** Begins its next early piece, without telling. */
-  override goOn(): void {
-    for (const [id, piece] of this.offers) {
-      this.offers.delete(id)
-      this.pieces.set(id, piece)
-      return
+  /** Answers its oldest piece, and keeps the place if further calls wait. */
+  override finish(isFull: boolean): () => void {
+    const takesNext = !isFull && this.oldest?.isCall === true && hasSurplus(this.#rooms)
+    if (takesNext) this.permits++
+    return super.finish(isFull, takesNext)
+  }
+
+  /** Runs all that it gets, one after the other. Returns the first argument or item of each piece. */
+  runAll(): unknown[] {
+    const order: unknown[] = []
+    for (;;) {
+      if (this.pieces.size === 0 && this.permits > 0 && this.take() === undefined) this.giveBack()
+      if (this.pieces.size === 0 && this.permits === 0) return order
+      if (this.pieces.size === 0) continue
+      order.push(this.oldest?.items.flat()[0])
+      this.answer()
     }
+  }
+
+  giveBack(): void {
+    const unused = this.permits
+    this.permits = 0
+    this.awaits(unused)
   }
 }
 
 type Task = Remote<(value: unknown) => unknown>
 
 function tasksOf(dealer: Dealer, limits = {}): { task: Task; other: Task } {
-  return createRemotes(['task', 'other'], dealer, limits) as { task: Task; other: Task }
+  return createRemotes(TASKS, dealer, limits) as { task: Task; other: Task }
 }
 
 const codeOf = (error: unknown): unknown => (error as { readonly code?: unknown }).code
@@ -180,174 +203,150 @@ describe('the dealer of a pool', () => {
     expect(dealer.state).to.deep.equal({ ready: 0, running: 0, waiting: 0, done: 0, failed: 1 })
   })
 
-  describe('with workers that begin their next call by themselves', () => {
-    let time = 0
-    beforeEach(() => void mock.method(performance, 'now', () => time))
-    afterEach(() => mock.restoreAll())
-    const items = (worker: FakeWorker): unknown => worker.oldest?.items
-    /** The arguments of its early calls. */
-    const early = (worker: EarlyWorker): unknown[] => worker.early.flatMap((piece) => piece.items).flat()
-    const workers = async (task: Task): Promise<[EarlyWorker, EarlyWorker]> => {
-      const both = [new EarlyWorker(dealer, 'rank 0'), new EarlyWorker(dealer, 'rank 1')] as const
-      const first = [task(0), task(0)]
-      for (const worker of both) worker.answer()
-      await Promise.all(first)
-      return [...both]
-    }
+  describe('with workers that take calls from a queue', () => {
+    let rooms = new FakeRooms()
+    beforeEach(() => {
+      rooms = new FakeRooms()
+      dealer.queue = new CallQueue(rooms, TASKS)
+    })
+    const taker = (rank: number, places = 1): Taker => new Taker(dealer, rooms, rank, places)
 
-    it('gives them some while they run a short one, and has them back for a worker that is free', async () => {
+    it('lets a worker begin its next call before it has read the result of the one before', async () => {
+      const { task } = tasksOf(dealer, { queueLimit: 2 })
+      const worker = taker(0)
+      const first = task(1)
+      worker.take()
+      const calls = [first, task(2), task(3)]
+      const deliver = worker.finish(false)
+      expect([worker.permits, worker.take()]).to.deep.equal([1, 2])
+      // The program sees no more running calls than there are places.
+      void task.run([4], { signal: AbortSignal.abort() }).catch(() => {})
+      void task.map([])
+      expect(dealer.state).to.include({ running: 1, waiting: 2 })
+      deliver()
+      expect(dealer.state).to.include({ running: 1, waiting: 1, done: 1 })
+      worker.runAll()
+      expect(await Promise.all(calls)).to.deep.equal([1, 2, 3])
+    })
+
+    it('starts calls in their order, whichever worker is slow', async () => {
+      const { task } = tasksOf(dealer)
+      const [quick, slow] = [taker(0), taker(1)]
+      quick.time = 0.01
+      const calls = Array.from({ length: 300 }, (_, n) => task(n))
+      expect(slow.take()).to.equal(0)
+      expect(quick.runAll()).to.deep.equal([...calls.keys()].slice(1))
+      slow.answer()
+      expect(await Promise.all(calls)).to.deep.equal([...calls.keys()])
+    })
+
+    it('lets tasks and maps take turns', () => {
       const { task, other } = tasksOf(dealer)
-      const [one, two] = await workers(task)
-      const calls = [1, 2, 3, 4, 5].map((n) => task(n))
-      const map = other.map([6], { chunkSize: 1 })
-      expect([items(one), items(two), early(one), early(two)]).to.deep.equal([[[1]], [[2]], [4], [3, 5]])
-      expect(dealer.state).to.include({ running: 2, waiting: 3 })
-      for (const n of [4, 6, 3, 5]) {
-        // The map has its turn when a worker is free.
-        one.answer()
-        expect(items(one)).to.deep.equal([n === 6 ? n : [n]])
-      }
-      expect(early(two)).to.deep.equal([])
-      one.answer()
-      two.answer()
-      expect(await Promise.all([...calls, map])).to.deep.equal([1, 2, 3, 4, 5, [6]])
+      const worker = taker(0)
+      worker.time = 0.01
+      void Promise.all([task(0), other(0)])
+      worker.runAll()
+      void task('first')
+      worker.take()
+      void Promise.all(['second', 'third', 'fourth'].map((name) => task(name)))
+      void Promise.all([other('a'), other('b'), task.map(['x', 'y', 'z'], { chunkSize: 1 })])
+      expect(worker.runAll().join(' ')).to.equal('first second a x third b y fourth z')
     })
 
-    it('gives them no more than they do in a millisecond', async () => {
-      const { task } = tasksOf(dealer)
-      const both = await workers(task)
-      const calls = Array.from({ length: 30 }, (_, n) => task(n))
-      expect(both.map((worker) => worker.early.length)).to.deep.equal([10, 10])
-      while (dealer.isBusy) for (const worker of both) worker.answer()
-      expect(await Promise.all(calls)).to.deep.equal([...calls.keys()])
+    it('lets no call pass an earlier one for which a place is free', () => {
+      const { task, other } = tasksOf(dealer)
+      const workers = [taker(0), taker(1)]
+      void Promise.all([task(1), task(2), other(3)])
+      expect(workers.map((worker) => worker.take())).to.deep.equal([1, 2])
     })
 
-    it('lets calls wait for which there is no room', async () => {
+    it('encodes no more slow calls in advance than there are places', () => {
       const { task } = tasksOf(dealer)
-      const both = await workers(task)
-      for (const worker of both) worker.hasRoom = false
-      const calls = [1, 2, 3, 4].map((n) => task(n))
-      expect(both.flatMap(early)).to.deep.equal([])
-      for (const worker of both) worker.answer()
-      expect(both.map(items)).to.deep.equal([[[3]], [[4]]])
-      for (const worker of both) worker.answer()
-      expect(await Promise.all(calls)).to.deep.equal([1, 2, 3, 4])
+      taker(0, 3)
+      for (let n = 0; n < 10; n++) void task(n)
+      expect(dealer.queue?.size).to.equal(3)
     })
 
-    it('has calls back that wait for one that was not short, before later calls begin', async () => {
+    it('leaves no worker idle because the queue is full', () => {
       const { task } = tasksOf(dealer)
-      const [one, two] = await workers(task)
-      const calls = Array.from({ length: 30 }, (_, n) => task(n))
-      const stuck = early(two)
-      time += 5
-      one.answer()
-      expect(early(one)).to.include(stuck[0])
-      while (dealer.isBusy) for (const worker of [one, two]) worker.answer()
-      expect(await Promise.all(calls)).to.deep.equal([...calls.keys()])
+      const workers = [taker(0), taker(1)]
+      const large = new Uint8Array(64 * 2 ** 20)
+      void Promise.all([task(large), task(large)])
+      for (const worker of workers) if (worker.permits > 0) worker.take()
+      expect(workers.map(({ pieces }) => pieces.size)).to.deep.equal([1, 1])
     })
 
-    it('keeps the order of the calls that wait at the only worker, however long they wait', async () => {
+    it('sends calls of the queue to a worker that cannot take them', () => {
       const { task } = tasksOf(dealer)
-      const worker = new EarlyWorker(dealer, 'rank 0')
-      const first = task(0)
-      worker.answer()
-      await first
-      for (const n of [1, 2, 3, 4]) {
-        void task(n)
-        time += 3
-      }
-      expect(early(worker)).to.deep.equal([2, 3, 4])
+      const near = taker(0)
+      const argument = { n: 2 }
+      void task(1)
+      near.take()
+      void task(argument)
+      argument.n = 3
+      expect(new FakeWorker(dealer, 'on another host').oldest?.items).to.deep.equal([[{ n: 2 }]])
     })
 
-    it('has all back from one that is to be replaced', async () => {
+    it('lets a worker that is to be replaced take no further call', async () => {
       const { task } = tasksOf(dealer)
-      const [one, two] = await workers(task)
-      const calls = Array.from({ length: 9 }, (_, n) => task(n))
-      expect(early(two).length).to.equal(4)
-      two.answer(true)
-      // It has begun the next one already.
-      expect([two.early, two.isEnded]).to.deep.equal([[], false])
-      two.answer(true)
-      expect(two.isEnded).to.equal(true)
-      while (dealer.isBusy) one.answer()
-      expect(await Promise.all(calls)).to.deep.equal([...calls.keys()])
+      const worker = taker(0, 2)
+      const calls = [1, 2, 3].map((n) => task(n))
+      worker.take()
+      worker.answer(true)
+      expect([worker.isEnded, worker.permits, worker.take()]).to.deep.equal([true, 1, undefined])
+      dealer.died(worker, 'has ended')
+      expect(taker(0).runAll()).to.deep.equal([2, 3])
+      expect(await Promise.all(calls)).to.deep.equal([1, 2, 3])
     })
 
-    it('never starts one that was given up, and sends the arguments of its call', async () => {
+    it('never starts a call that was given up, and starts the others with the arguments of their calls', async () => {
       const { task } = tasksOf(dealer)
-      const [one, two] = await workers(task)
+      const worker = taker(0, 2)
       const controller = new AbortController()
       const argument = { n: 1 }
-      void Promise.allSettled([task(1), task(2)])
-      const [given, changed] = [task.run([3], { signal: controller.signal }).catch(codeOf), task(argument)]
+      const [given] = [task.run([3], { signal: controller.signal }).catch(String), task(argument)]
       argument.n = 2
       controller.abort()
-      expect(await given).to.equal('ERR_ABORTED')
-      expect([...early(one), ...early(two)]).to.deep.equal([{ n: 1 }])
-      for (const worker of [one, two]) if (worker.early.length > 0) dealer.died(worker, 'was killed')
-      for (const worker of [one, two]) worker.answer()
-      for (const worker of [one, two]) worker.answer()
-      expect(await changed).to.deep.equal({ n: 1 })
+      expect(await given).to.match(/it had not started$/)
+      expect(worker.runAll()).to.deep.equal([{ n: 1 }])
     })
 
-    /** A worker with four places, of which the dealer knows after how many ms the task returns a promise. */
-    const waiter = (task: Task, delay?: number): EarlyWorker => {
-      const worker = new EarlyWorker(dealer, 'rank 0', 4)
-      void task(0)
-      worker.awaits(delay)
-      worker.time = 100
-      worker.answer()
-      return worker
-    }
-
-    it('fills all places at once with calls that will soon wait, and counts them as they begin', async () => {
+    it('spreads calls evenly over workers with several places, and fills these at once', () => {
       const { task } = tasksOf(dealer)
-      const worker = waiter(task)
-      const calls = [1, 2, 3, 4, 5].map((n) => task(n))
-      expect([items(worker), early(worker)]).to.deep.equal([[[1]], [2, 3, 4]])
-      while (worker.offers.size > 0) worker.goOn()
-      worker.awaits()
-      expect([early(worker), dealer.state]).to.deep.equal([
-        [],
-        { ready: 1, running: 4, waiting: 1, done: 1, failed: 0 },
-      ])
-      while (dealer.isBusy) worker.answer()
-      expect(await Promise.all(calls)).to.deep.equal([1, 2, 3, 4, 5])
+      const workers = [taker(0, 4), taker(1, 4)]
+      for (let n = 0; n < 6; n++) void task(n)
+      expect(workers.map(({ permits }) => permits)).to.deep.equal([3, 3])
+      for (let n = 0; n < 6; n++) void task(n)
+      expect(workers.map(({ permits }) => permits)).to.deep.equal([4, 4])
+      expect(dealer.state).to.include({ running: 8, waiting: 4 })
     })
 
-    it('keeps calls that compute before they wait', () => {
+    it('gives calls to another worker if one with several places computes', () => {
       const { task } = tasksOf(dealer)
-      const worker = waiter(task, 5)
+      const computing = taker(0, 4)
       for (const n of [1, 2, 3]) void task(n)
-      expect(early(worker)).to.deep.equal([])
-    })
-
-    it('gives calls to another worker if one with several places computes unexpectedly', () => {
-      const { task } = tasksOf(dealer)
-      const worker = waiter(task)
-      for (const n of [1, 2, 3]) void task(n)
-      const other = new EarlyWorker(dealer, 'rank 1', 4)
-      other.awaits()
-      expect(early(worker)).to.deep.equal([])
-      expect([...other.pieces.values()].flatMap((piece) => piece.items)).to.deep.equal([[2], [3]])
+      computing.take()
+      expect(taker(1, 4).runAll()).to.deep.equal([2, 3])
     })
 
     it('fails only the calls that a worker had begun when it dies', async () => {
       const { task } = tasksOf(dealer)
-      const worker = waiter(task)
+      const worker = taker(0, 4)
       const calls = [1, 2, 3].map((n) => task(n).catch(codeOf))
-      worker.goOn()
+      worker.take()
+      worker.take()
       dealer.died(worker, 'was killed')
-      new FakeWorker(dealer, 'rank 1').answer()
+      taker(1).runAll()
       expect(await Promise.all(calls)).to.deep.equal(['ERR_RANK_FAILED', 'ERR_RANK_FAILED', 3])
     })
 
     it('ends a worker that has begun a given-up call without telling, and never reacts again', async () => {
       mock.timers.enable({ apis: ['setTimeout', 'setInterval'] })
       const { task } = tasksOf(dealer)
-      const worker = waiter(task)
+      const worker = taker(0, 4)
       const calls = [task(1), task.run([2], { timeout: 100 })].map((call) => call.catch(String))
-      worker.goOn()
+      worker.take()
+      worker.take()
       for (const milliseconds of [100, 250, 5000]) {
         mock.timers.tick(milliseconds)
         await setImmediate()
@@ -357,14 +356,34 @@ describe('the dealer of a pool', () => {
       expect(await calls[1]).to.match(/timed out after 100 ms; it was running on rank 0$/)
     })
 
+    it('does not end a worker that has just finished a given-up call and begun the next one', async () => {
+      mock.timers.enable({ apis: ['setTimeout'] })
+      const { task } = tasksOf(dealer)
+      const worker = taker(0)
+      void task.run([1], { timeout: 100 }).catch(() => {})
+      worker.take()
+      const next = task(2)
+      mock.timers.tick(100)
+      const deliver = worker.finish(false)
+      worker.take()
+      mock.timers.tick(250)
+      mock.timers.reset()
+      await setImmediate()
+      deliver()
+      expect(worker.isEnded).to.equal(false)
+      worker.answer()
+      expect(await next).to.equal(2)
+    })
+
     it('repeats a call with the arguments that it had at first', async () => {
       const { task } = tasksOf(dealer, { retries: 1 })
-      const worker = new FakeWorker(dealer, 'rank 0')
+      const worker = taker(0)
       const argument = { n: 1 }
       const call = task(argument)
+      worker.take()
       argument.n = 2
       dealer.died(worker, 'was killed')
-      new FakeWorker(dealer, 'rank 1').answer()
+      taker(0).runAll()
       expect(await call).to.deep.equal({ n: 1 })
     })
   })

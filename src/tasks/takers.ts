@@ -1,0 +1,119 @@
+/**
+ * The workers that take calls from a `CallQueue` themselves. The dealer gives such a worker no call but a permit to take one. A permit
+ * reserves a place, so a worker never gets a map for a place that it has just filled. When a call is done and further ones wait, the worker
+ * keeps the place as its next permit. If it finds no call, it gives the permit back.
+ */
+import type { CallQueue } from './call-queue.ts'
+import type { Work, Worker, WorkerState } from './work.ts'
+
+export class Takers {
+  readonly queue: CallQueue
+  /** By their ranks. */
+  readonly #states = new Map<number, WorkerState>()
+  readonly #onTaken: (work: Work, rank: number) => void
+
+  /** @param onLost gets a call that a rank has taken in the moment in which it was removed */
+  constructor(queue: CallQueue, onLost: (work: Work, rank: number) => void) {
+    this.queue = queue
+    this.#onTaken = (work, rank) => {
+      const state = this.#states.get(rank)
+      if (state === undefined) return onLost(work, rank)
+      state.permits--
+      state.begin(work)
+    }
+  }
+
+  /** Does nothing for a worker that is no taker. Nor do the other methods. */
+  add(state: WorkerState): void {
+    const { taker } = state.worker
+    if (taker === undefined) return
+    this.#states.set(taker, state)
+    this.queue.admit(taker)
+  }
+
+  /** The worker takes no further call. Returns false if it may still get one, of which it will tell. */
+  exclude({ taker }: Worker): boolean {
+    const isExcluded = taker === undefined || this.queue.exclude(taker)
+    this.sweep()
+    return isExcluded
+  }
+
+  /** The worker has died. Afterwards its works are all that it had begun. */
+  remove(worker: Worker): void {
+    if (worker.taker === undefined) return
+    this.exclude(worker)
+    this.queue.forget(worker.taker)
+    this.#states.delete(worker.taker)
+  }
+
+  /** Moves the calls that were taken from the queue to the works of their workers. */
+  sweep(): void {
+    this.queue.sweep(this.#onTaken)
+  }
+
+  /** Afterwards the call has a worker, or will never have one. */
+  withdraw(call: Work): void {
+    this.queue.remove(call)
+    this.sweep()
+  }
+
+  /** The next call, for a worker that is no taker. Undefined: a taker was quicker. */
+  shift(): Work | undefined {
+    const call = this.queue.shift()
+    this.sweep()
+    return call
+  }
+
+  /** More calls wait than workers are about to take. Each is sure to take only one, because that one may compute. */
+  get needWorker(): boolean {
+    let uncovered = this.queue.size
+    if (uncovered === 0) return false
+    for (const { permits, starting } of this.#states.values()) if (permits > 0 && starting.size === 0) uncovered--
+    return uncovered > 0
+  }
+
+  permit(state: WorkerState, count: number): void {
+    this.forgetVacancy(state)
+    state.permits += count
+    state.worker.permit?.(count)
+  }
+
+  /** The worker gets a work or a permit, perhaps for the place that it has left last. */
+  forgetVacancy({ worker: { taker } }: WorkerState): void {
+    if (taker !== undefined) this.queue.takeVacancy(taker)
+  }
+
+  /**
+   * Gives permits for the waiting calls that have none, so that workers need not ask for each.
+   * @param isAllowed false: workers shall become ready, and keep no places
+   */
+  spread(isAllowed: boolean): void {
+    const { queue } = this
+    let surplus = isAllowed ? queue.size : 0
+    for (const { permits } of this.#states.values()) surplus -= Math.max(0, permits)
+    while (surplus > 0) {
+      const state = this.#leastLoaded() ?? this.#withVacancy()
+      if (state === undefined) break
+      const free = Math.max(1, state.worker.places - state.load)
+      const count = Math.min(free, Math.ceil(surplus / this.#states.size))
+      this.permit(state, count)
+      surplus -= count
+    }
+    queue.hasSurplus = surplus > 0
+  }
+
+  #leastLoaded(): WorkerState | undefined {
+    let best: WorkerState | undefined
+    for (const state of this.#states.values()) {
+      if (!state.takesPermits || state.load >= state.worker.places) continue
+      if (best === undefined || state.load < best.load) best = state
+    }
+    return best
+  }
+
+  /** A worker that has a free place, of which a message will tell. */
+  #withVacancy(): WorkerState | undefined {
+    for (const [rank, state] of this.#states) if (state.takesPermits && this.queue.takeVacancy(rank)) return state
+    return undefined
+  }
+}
