@@ -15,8 +15,14 @@ const RATIOS: readonly (readonly [string, string])[] = [
 const NOTHING = '-'
 /** Works whose size is no number of bytes that travel, or is always the same. Size 0 and 1 say nothing anywhere. */
 const SIZELESS = ['pingpong-records', 'barrier', 'mandelbrot', 'jacobi', 'tasks', 'group-by']
-/** Its sizes are numbers of messages. */
-const COUNTED = 'first-messages'
+/** Works whose sizes count something else than bytes. */
+const COUNTED: Readonly<Record<string, string>> = {
+  'first-messages': 'messages',
+  'pool-waiting': 'calls',
+  'pool-idle': 'calls',
+  'pool-requests': 'calls',
+  'pool-map': 'numbers',
+}
 
 export function renderTable(
   works: readonly Work[],
@@ -75,7 +81,8 @@ export function nameLine(work: string, ranks: number, size: number): string {
 }
 
 function sizeName(work: string, size: number): string {
-  return work === COUNTED ? `${size.toLocaleString('en')} messages` : formatSize(size)
+  const things = COUNTED[work]
+  return things === undefined ? formatSize(size) : `${size.toLocaleString('en')} ${things}`
 }
 
 function isSizeless(work: string, size: number): boolean {

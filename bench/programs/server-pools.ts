@@ -59,13 +59,16 @@ function importOf(name: string): Promise<unknown> {
 /** As the requests of a server have: no two calls share an array. */
 const megabytes = Array.from({ length: 100 }, () => new Uint8Array(1_000_000).fill(1))
 
+/** The first round makes them. It is not measured, so no contestant's time includes that. */
+let numbers: readonly number[] | undefined
+
 async function round(pool: Pool, work: string, size: number): Promise<void> {
   const all = (task: keyof Tasks, value: unknown): Promise<unknown> =>
     Promise.all(Array.from({ length: size }, () => pool.run(task, value)))
   if (work === 'call') await pool.run('increase', 1)
   if (work === 'waiting') await Promise.all(megabytes.slice(0, size).map((own) => pool.run('lengthOf', own)))
   if (work === 'idle') await all('wait', 100)
-  if (work === 'map') await pool.increaseAll?.(Array.from({ length: size }, (_, i) => i))
+  if (work === 'map') await pool.increaseAll?.((numbers ??= Array.from({ length: size }, (_, i) => i)))
   if (work !== 'requests') return
   let left = size
   const client = async (): Promise<void> => {

@@ -1,5 +1,5 @@
 // The tasks of serving.ts.
-import { existsSync } from 'node:fs'
+import { existsSync, writeFileSync } from 'node:fs'
 import { setTimeout as pause } from 'node:timers/promises'
 import { world } from 'zmpi'
 import { counter, lock, queue, sharedArray } from 'zmpi/shared'
@@ -38,6 +38,12 @@ export function exit(): never {
   process.exit(4)
 }
 
+export async function exitAfterwards(): Promise<void> {
+  await pause(20)
+  setImmediate(exit)
+}
+export const touch = (file: string): void => writeFileSync(file, '')
+
 const ids = await counter(5)
 const mutex = await lock()
 const names = await queue<string>()
@@ -50,6 +56,13 @@ export function begin(call: number, milliseconds: number): number | Promise<numb
   if (call % 3 === 0) return wait(milliseconds)
   compute(milliseconds)
   return call
+}
+const tickets = await sharedArray(Int32Array, 1)
+/** Computes for some time. Returns how many calls have begun before it. */
+export function ticket(milliseconds: number): number {
+  const before = Atomics.add(tickets, 0, 1)
+  compute(milliseconds)
+  return before
 }
 export const allBegun = (): Int32Array => begun.slice()
 

@@ -1,7 +1,7 @@
 // What a server relies on: limits, ranks that are replaced, state, an orderly end.
 import { deepEqual, equal, ok, rejects } from 'node:assert/strict'
 import { AsyncLocalStorage } from 'node:async_hooks'
-import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
@@ -124,17 +124,40 @@ const rules: Record<string, () => Promise<void>> = {
     }
   },
 
+  async 'starts the calls of a task in their order on several ranks'() {
+    const ranks = 3
+    await using pool = await start({ ranks })
+    const calls = Array.from({ length: 2000 }, (_, call) => pool.tasks.ticket(call % 100 === 50 ? 20 : 0))
+    // Each of the other ranks may be about to start an earlier call.
+    for (const [call, before] of (await Promise.all(calls)).entries())
+      ok(before > call - ranks, `call ${call} has started after only ${before} others`)
+  },
+
+  async 'goes on with the next call while the program computes'() {
+    await using pool = await start({ ranks: 1 })
+    const { wait, touch } = pool.tasks
+    const file = join(tmpdir(), 'touched')
+    const calls = [wait(20), touch(file)]
+    for (const end = performance.now() + 20_000; !existsSync(file);) ok(performance.now() < end)
+    await Promise.all(calls)
+    rmSync(file)
+  },
+
+  async 'loses no call to a rank that dies just after a task'() {
+    await using pool = await start({ ranks: 1 })
+    const { exitAfterwards, wait } = pool.tasks
+    deepEqual(await Promise.all([exitAfterwards(), wait(50)]), [undefined, 50])
+  },
+
   async 'reads the last results of a rank that has died, also after it has written to it'() {
     await using pool = await start({ ranks: 1 })
     const { same, pid, exit } = pool.tasks
     const first = await pid()
-    // Then the rank gets further calls while it runs this task.
-    for (let call = 0; call < 100; call++) await same(call)
     const [before, fatal] = [same('before'), exit()]
     const isDead = (): boolean =>
       readFileSync(`/proc/${first}/stat`, 'latin1').includes(') Z ') && readdirSync(`/proc/${first}/task`).length === 1
-    // This process reads nothing until the rank is dead. On a busy machine, the pool may have kept the fatal call.
-    for (const end = performance.now() + 5000; !isDead() && performance.now() < end;);
+    // This process reads nothing until the rank is dead.
+    while (!isDead());
     const after = same('after')
     await Promise.all([rejects(fatal, { code: 'ERR_RANK_FAILED' }), before, after])
   },

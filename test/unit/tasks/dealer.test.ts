@@ -1,7 +1,7 @@
 import { mock } from 'node:test'
 import { setImmediate } from 'node:timers/promises'
 import { expect } from 'chai'
-import { CallQueue, hasSurplus, takeCall } from '../../../src/tasks/call-queue.ts'
+import { CallQueue, hasSurplus, leavePlace, takeCall } from '../../../src/tasks/call-queue.ts'
 import { Dealer } from '../../../src/tasks/dealer.ts'
 import { createRemotes, type Remote } from '../../../src/tasks/remotes.ts'
 import type { Piece, Worker } from '../../../src/tasks/work.ts'
@@ -97,6 +97,7 @@ class Taker extends FakeWorker {
   override finish(isFull: boolean): () => void {
     const takesNext = !isFull && this.oldest?.isCall === true && hasSurplus(this.#rooms)
     if (takesNext) this.permits++
+    else if (this.oldest?.isCall === true) leavePlace(this.#rooms, this.taker ?? 0)
     return super.finish(isFull, takesNext)
   }
 
@@ -251,6 +252,16 @@ describe('the dealer of a pool', () => {
       void Promise.all(['second', 'third', 'fourth'].map((name) => task(name)))
       void Promise.all([other('a'), other('b'), task.map(['x', 'y', 'z'], { chunkSize: 1 })])
       expect(worker.runAll().join(' ')).to.equal('first second a x third b y fourth z')
+    })
+
+    it('keeps a worker busy while the program makes calls and reads no replies', () => {
+      const { task } = tasksOf(dealer)
+      const worker = taker(0)
+      for (const n of [1, 2, 3]) {
+        void task(n)
+        expect([worker.permits, worker.take()]).to.deep.equal([1, n])
+        worker.finish(false)
+      }
     })
 
     it('lets no call pass an earlier one for which a place is free', () => {
