@@ -112,14 +112,22 @@ function withoutTimeout(settings: object): Partial<LaunchSettings> {
 const LOADING_OPTION =
   /^(-r|--require|--import|--loader|--experimental-loader|-C|--conditions|--enable-source-maps|--preserve-symlinks|--experimental-(strip|transform)-types|--(no-)?experimental-(require|detect)-module)(=|$)/
 
-function loadingOptions(): string[] {
+/** Options by which Node writes profiles. Ranks write theirs beside this program's, under names of their own. */
+const PROFILING_OPTION = /^--(cpu|heap)-prof(-dir|-interval)?(=|$)/
+const TAKES_NEXT_WORD = /^(-r|-C|--require|--import|--loader|--experimental-loader|--conditions|--\w+-prof-\w+)$/
+
+/** The options of this kind on Node's own command line, with their values. */
+function ownOptions(kind: RegExp): string[] {
   const words = process.execArgv
-  const options = words.flatMap((word, index) => {
-    if (!LOADING_OPTION.test(word)) return []
-    const takesNext = /^(-r|-C|--require|--import|--loader|--experimental-loader|--conditions)$/.test(word)
-    return takesNext ? [word, words[index + 1] ?? ''] : [word]
+  return words.flatMap((word, index) => {
+    if (!kind.test(word)) return []
+    return TAKES_NEXT_WORD.test(word) ? [word, words[index + 1] ?? ''] : [word]
   })
-  return options.map((word) => (/[\s"\\]/.test(word) ? `"${word.replaceAll(/["\\]/g, '\\$&')}"` : word))
+}
+
+/** As `NODE_OPTIONS` needs it. */
+function quote(word: string): string {
+  return /[\s"\\]/.test(word) ? `"${word.replaceAll(/["\\]/g, '\\$&')}"` : word
 }
 
 /** How the ranks of a job run tasks. */
@@ -467,17 +475,24 @@ class RankPool {
       throw new Error(
         `${this.file} starts a pool within a pool; give the tasks a module of their own, which starts nothing`,
       )
-    const options = [environment?.['NODE_OPTIONS'] ?? process.env['NODE_OPTIONS'] ?? '', ...loadingOptions()]
+    const options = [
+      environment?.['NODE_OPTIONS'] ?? process.env['NODE_OPTIONS'] ?? '',
+      ...ownOptions(LOADING_OPTION).map(quote),
+    ]
+    const module = pathToFileURL(this.file).href
+    // Node 20 refuses these in NODE_OPTIONS. Other hosts may have their Node elsewhere.
+    const profiling = this.#isElsewhere ? [] : ownOptions(PROFILING_OPTION)
+    const command =
+      profiling.length === 0
+        ? { program, arguments: [module] }
+        : { program: process.execPath, arguments: [...profiling, program, module] }
+    const told: RankSettings = { ...this.limits, job: number, queue: this.#queueFile?.offer }
     const all: LaunchSettings = {
-      ...{ output: 'inherit', label: false, ...this.#settings, program, arguments: [pathToFileURL(this.file).href] },
+      ...{ output: 'inherit', label: false, ...this.#settings, ...command },
       environment: {
         ...environment,
         NODE_OPTIONS: options.join(' ').trim(),
-        ZMPI_POOL: JSON.stringify({
-          ...this.limits,
-          job: number,
-          queue: this.#queueFile?.offer,
-        } satisfies RankSettings),
+        ZMPI_POOL: JSON.stringify(told),
         ZMPI_REPLACES: replaced === undefined ? '' : `${replaced} ${this.#size}`,
       },
     }

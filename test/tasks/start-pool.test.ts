@@ -1,5 +1,6 @@
 import { spawn } from 'node:child_process'
-import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { once } from 'node:events'
+import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
@@ -100,6 +101,25 @@ describe('a pool that a program starts', function () {
     }
     child.kill()
     rmSync(module)
+  })
+
+  it('loads modules as its program does, and leaves the coverage and the profiles of its ranks @more', async () => {
+    const at = (name: string): string => join(directory, 'a tool', name)
+    mkdirSync(at(''))
+    writeFileSync(at('preload.mjs'), 'globalThis.preloaded = 42')
+    const work = 'for (const end = performance.now() + 200; performance.now() < end; ); return preloaded'
+    writeFileSync(at('module.mjs'), `export function answer() { ${work} }`)
+    const options = ['--import', at('preload.mjs'), '--cpu-prof', '--cpu-prof-dir', at('profiles')]
+    const env = { ...process.env, TMPDIR: directory, XDG_RUNTIME_DIR: undefined, NODE_V8_COVERAGE: at('coverage') }
+    const child = spawn(process.execPath, [...options, program('watched.js'), at('module.mjs')], { env })
+    const [output] = await Promise.all([text(child.stdout), once(child, 'close')])
+    const [coverage, profiles] = ['coverage', 'profiles'].map((name) =>
+      readdirSync(at(name)).map((file) => readFileSync(at(`${name}/${file}`), 'utf8')),
+    )
+    rmSync(at(''), { recursive: true })
+    expect(output).to.equal('answer: 42\n')
+    for (const files of [coverage, profiles])
+      expect(files?.filter((content) => content.includes('"functionName":"answer"'))).to.have.length(1)
   })
 
   it('starts where files may not be large, and gets large arguments there @more', async () => {
