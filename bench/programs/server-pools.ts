@@ -20,6 +20,7 @@ interface Pool {
 }
 
 const CONCURRENCY = 20
+const WARM_ROUNDS = 100
 
 /** @param concurrency tasks that a worker runs at once */
 const POOLS: Readonly<Record<string, (workers: number, concurrency: number) => Promise<Pool>>> = {
@@ -77,10 +78,16 @@ async function round(pool: Pool, work: string, size: number): Promise<void> {
   await Promise.all(Array.from({ length: 8 }, client))
 }
 
+/** A round of `idle` takes so long that the usual warm-up is over before Node has compiled the pool. A server's pool has run for longer. */
+async function warmUp(pool: Pool, size: number): Promise<void> {
+  for (let i = 0; i < WARM_ROUNDS; i++) await Promise.all(Array.from({ length: size }, () => pool.run('wait', 2)))
+}
+
 const [contestant = '', workers, ...words] = process.argv.slice(2)
 for (const { name, work, points } of parseTasks(words)) {
   const pool = (await POOLS[contestant]?.(Number(workers), work === 'idle' ? CONCURRENCY : 1)) as Pool
   for (const point of points) {
+    if (work === 'idle') await warmUp(pool, point.size)
     const windows = batches(point, () => takeTurn(name, point.size))
     let next = windows.next()
     while (next.done !== true) {

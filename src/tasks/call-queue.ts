@@ -124,9 +124,11 @@ export class CallQueue {
   /** Tells once of each call that a rank has taken, and frees the slots that ranks have read. */
   sweep(onTaken: (work: Work, rank: number) => void): void {
     const words = this.#words
-    for (const call of this.#calls) {
-      if (call === undefined || (words[STATES + call.slot] as number) > 0) continue
-      const state = Atomics.load(words, STATES + call.slot)
+    const calls = this.#calls
+    for (let slot = 0; slot < calls.length; slot++) {
+      const call = calls[slot]
+      if (call === undefined || (words[STATES + slot] as number) > 0) continue
+      const state = Atomics.load(words, STATES + slot)
       if (isRead(state)) this.#free(call)
       if (call.taker !== undefined) continue
       call.taker = takerOf(state)

@@ -22,8 +22,8 @@ const LEAST_TIME = 0.25
 /** At most so many times the items before, which may have been quick ones. */
 const GROWTH = 8
 const MOST_ITEMS = 65_536
-/** The queue holds one call of a task for each place, and as many more as the workers do in so many milliseconds. */
-const QUEUE_TIME = 1
+/** For each place, the queue holds so many calls of a task, and as many more as a worker does in so many milliseconds. */
+const [QUEUED, QUEUE_TIME] = [2, 1]
 /** Milliseconds that a task has to end after it was given up. */
 const GRACE = 250
 /** A worker with such a task and others is asked every so many milliseconds whether it reacts, and has to answer one of so many times. */
@@ -81,7 +81,7 @@ export class Dealer {
 
   offer(source: Source): void {
     this.#line.add(source)
-    this.#deal()
+    this.#deal(true)
   }
 
   /** Whether a further call may wait, if `limit` others may for which no worker has a place. */
@@ -163,7 +163,8 @@ export class Dealer {
     return room
   }
 
-  #deal(): void {
+  /** @param isOffered the program has brought a work, and may bring more at once */
+  #deal(isOffered = false): void {
     this.#tell()
     // The items of a map may come from a generator of the program, which may call tasks.
     if (this.#isDealing) return
@@ -175,7 +176,7 @@ export class Dealer {
       const hasMaps = this.#hasMaps
       if (!hasMaps) this.#mapRound = takers.queue.round + 1
       // Maps, and what another worker has left, need a worker that is ready.
-      takers.spread(!hasMaps && this.#again.size === 0)
+      takers.spread(!hasMaps && this.#again.size === 0, isOffered)
     }
     this.#isDealing = false
   }
@@ -226,7 +227,7 @@ export class Dealer {
     // A source that goes to the end of the line comes again in this loop.
     for (const source of this.#line) {
       if (queue.isFull) return
-      const most = places * (1 + QUEUE_TIME / (this.#pace.get(source.task) ?? Infinity))
+      const most = places * (QUEUED + QUEUE_TIME / (this.#pace.get(source.task) ?? Infinity))
       if (!source.isCall || queue.countOf(source) >= most) continue
       const call = this.#nextOf(source)
       if (call === undefined) continue

@@ -11,7 +11,7 @@ import { codec, HEAD_BYTES, recordsIn, type Encoded } from './values.ts'
 const PLACE = 2 ** 40
 /** The rooms have the numbers 1 to `ROOMS`. The memory of the first ones is kept between two values. */
 export const ROOMS = 64
-const KEPT_ROOMS = 16
+const KEPT_ROOMS = 32
 /** Each process maps the beginning of each place, because to copy there takes a third of the time of a read or write. */
 const WINDOW = 4 * 2 ** 20
 /** The first page has the text by which the file is recognised, and from this word on, for each room whether it is full. */

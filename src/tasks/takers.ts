@@ -86,18 +86,24 @@ export class Takers {
   /**
    * Gives permits for the waiting calls that have none, so that workers need not ask for each.
    * @param isAllowed false: workers shall become ready, and keep no places
+   * @param isGrowing the program may be making further calls. One message for all of them is cheaper than one for each
    */
-  spread(isAllowed: boolean): void {
+  spread(isAllowed: boolean, isGrowing: boolean): void {
     const { queue } = this
     let surplus = isAllowed ? queue.size : 0
-    for (const { permits } of this.#states.values()) surplus -= Math.max(0, permits)
-    while (surplus > 0) {
+    let free = 0
+    for (const state of this.#states.values()) {
+      surplus -= Math.max(0, state.permits)
+      free += state.unreserved
+    }
+    // A worker with a free place is not ready, so a message of it will follow.
+    while (surplus > 0 && !(isGrowing && surplus < free)) {
       const state = this.#leastLoaded() ?? this.#withVacancy()
       if (state === undefined) break
-      const free = Math.max(1, state.worker.places - state.load)
-      const count = Math.min(free, Math.ceil(surplus / this.#states.size))
+      const count = Math.min(Math.max(1, state.unreserved), Math.ceil(surplus / this.#states.size))
       this.permit(state, count)
       surplus -= count
+      free -= count
     }
     queue.hasSurplus = surplus > 0
   }
@@ -105,7 +111,7 @@ export class Takers {
   #leastLoaded(): WorkerState | undefined {
     let best: WorkerState | undefined
     for (const state of this.#states.values()) {
-      if (!state.takesPermits || state.load >= state.worker.places) continue
+      if (state.unreserved === 0) continue
       if (best === undefined || state.load < best.load) best = state
     }
     return best

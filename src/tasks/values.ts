@@ -37,6 +37,7 @@ const MOST_COPIES = 1000
  * stay the program's.
  */
 export function copyArguments(values: readonly unknown[]): readonly unknown[] {
+  if (values.every((value) => typeof value !== 'object')) return values.slice()
   const copies = new Map<unknown, unknown>()
   const copy = (value: unknown): unknown => {
     if (typeof value !== 'object' || value === null || copies.size === MOST_COPIES) return value

@@ -100,6 +100,11 @@ export class WorkerState {
     return this.works.size + this.permits
   }
 
+  /** Places for which it may get permits. */
+  get unreserved(): number {
+    return this.takesPermits ? Math.max(0, this.worker.places - this.load) : 0
+  }
+
   /** Calls and items for which somebody waits. */
   get running(): number {
     return this.#left - this.ahead

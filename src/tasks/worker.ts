@@ -54,7 +54,7 @@ const clientAt = (id: number, isQueued: boolean): Client => ({
     stream.listen(awaited < concurrency)
     if (concurrency === 1) return
     awaiting.add(id)
-    goOnSoon()
+    if (hasNews()) goOnSoon()
   },
   send(reply) {
     const { results, time, thrown, isLast } = reply
@@ -69,10 +69,9 @@ const clientAt = (id: number, isQueued: boolean): Client => ({
     if (!isLast) return isNeeded(id)
     needed.delete(id)
     awaiting.delete(id)
-    if (takesNext) {
-      kept++
-      goOnSoon()
-    } else stayAwake()
+    if (takesNext) kept++
+    else stayAwake()
+    if (takesNext || hasNews()) goOnSoon()
     return false
   },
 })
@@ -83,6 +82,11 @@ let unused = 0
 /** Places that this rank has kept for the next calls of the queue. */
 let kept = 0
 let isGoingOn = false
+
+/** While all places are taken, the pool need not know that this rank is ready. */
+function hasNews(): boolean {
+  return unused > 0 || (awaiting.size > 0 && needed.size < concurrency)
+}
 
 /** The event loop has a turn between two calls of a place. So timers run, and an error that a task has left behind costs no other call. */
 function goOnSoon(): void {
@@ -95,7 +99,7 @@ function goOn(): void {
   const permits = kept
   kept = 0
   takeCalls(permits)
-  if (awaiting.size === 0 && unused === 0) return
+  if (!hasNews()) return
   connection.send(Topic.ready, 0, 0, { awaiting: [...awaiting], unused, isFull: isFull() } satisfies Readiness)
   awaiting.clear()
   unused = 0

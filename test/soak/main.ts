@@ -18,11 +18,13 @@ import { Random } from '../support/random.ts'
 
 const USAGE = `npm run soak -- [options]
 
-  --minutes M     how long (10)
-  --seed S        of the requests (random)
+  --minutes M        how long (10)
+  --concurrency N    tasks that a rank runs at once (1)
+  --seed S           of the requests (random)
 `
 
 const RANKS = 3
+/** For each task that a rank runs at once. */
 const CLIENTS = 12
 /** Milliseconds after which a request counts as lost. */
 const LOST = 60_000
@@ -36,6 +38,7 @@ const WEIGHTS = { echo: 60, wait: 12, compute: 12, leak: 6, fail: 4, crash: 1, h
 const { values } = parseArgs({
   options: {
     minutes: { type: 'string', default: '10' },
+    concurrency: { type: 'string', default: '1' },
     seed: { type: 'string', default: String(randomInt(2 ** 31)) },
     help: { type: 'boolean', short: 'h', default: false },
   },
@@ -46,15 +49,16 @@ if (values.help) {
 }
 const minutes = Number(values.minutes)
 if (!(minutes > 0)) throw new RangeError(`--minutes ${values.minutes}: legal is a number above 0`)
+const concurrency = Number(values.concurrency)
 const random = new Random(Number(values.seed))
 const say = (line: string): void => void process.stdout.write(`${line}\n`)
-say(`${minutes} minutes, seed ${values.seed}`)
+say(`${minutes} minutes, concurrency ${concurrency}, seed ${values.seed}`)
 
 const directory = mkdtempSync(join(tmpdir(), 'zmpi-soak-'))
 const refusing = join(directory, 'refuses')
 const pool = await startPool<typeof import('./tasks.ts')>(new URL('tasks.js', import.meta.url), {
   ...{ ranks: RANKS, oversubscribe: true, output: 'capture', environment: { SOAK_REFUSES: refusing } },
-  ...{ queueLimit: 8, tasksPerRank: 2000, memoryPerRank: 250 },
+  ...{ concurrency, queueLimit: 8, tasksPerRank: 2000, memoryPerRank: 250 },
 })
 
 /** Requests, those that the server has passed on, and second answers. */
@@ -84,7 +88,7 @@ server.keepAliveTimeout = 0
 server.listen(0, '127.0.0.1')
 await once(server, 'listening')
 const { port } = server.address() as AddressInfo
-const agent = new Agent({ keepAlive: true, maxSockets: CLIENTS })
+const agent = new Agent({ keepAlive: true, maxSockets: CLIENTS * concurrency })
 
 async function ask(task: string, number: number): Promise<string> {
   const outgoing = request({ port, host: '127.0.0.1', path: `/${task}/${number}`, agent })
@@ -111,7 +115,8 @@ async function client(): Promise<void> {
     const task = kinds[random.below(kinds.length)] ?? 'echo'
     const how = await ask(task, counts.asked++)
     if (how === 'ERR_BUSY') await pause(20)
-    else if (how !== ANSWERS[task]) complain(`${task}: ${how}`)
+    // A task that crashes or never ends takes the other tasks of its rank with it.
+    else if (how !== ANSWERS[task] && (concurrency === 1 || how !== 'ERR_RANK_FAILED')) complain(`${task}: ${how}`)
   }
 }
 
@@ -136,7 +141,7 @@ const sampling = setInterval(() => {
   samples.push({ megabytes, descriptors: readdirSync('/proc/self/fd').length })
 }, 1000)
 
-await Promise.all([refuseAtTimes(), ...Array.from({ length: CLIENTS }, client)])
+await Promise.all([refuseAtTimes(), ...Array.from({ length: CLIENTS * concurrency }, client)])
 clearInterval(sampling)
 const deadline = performance.now() + 60_000
 while (pool.state.ready < RANKS && performance.now() < deadline) await pause(100)

@@ -271,11 +271,11 @@ describe('the dealer of a pool', () => {
       expect(workers.map((worker) => worker.take())).to.deep.equal([1, 2])
     })
 
-    it('encodes no more slow calls in advance than there are places', () => {
+    it('encodes only two slow calls for each place in advance', () => {
       const { task } = tasksOf(dealer)
       taker(0, 3)
       for (let n = 0; n < 10; n++) void task(n)
-      expect(dealer.queue?.size).to.equal(3)
+      expect(dealer.queue?.size).to.equal(6)
     })
 
     it('leaves no worker idle because the queue is full', () => {
@@ -322,19 +322,29 @@ describe('the dealer of a pool', () => {
       expect(worker.runAll()).to.deep.equal([{ n: 1 }])
     })
 
-    it('spreads calls evenly over workers with several places, and fills these at once', () => {
+    it('spreads a few calls evenly over workers with several places', () => {
+      const { task } = tasksOf(dealer)
+      const workers = [taker(0, 10), taker(1, 10)]
+      for (let n = 0; n < 6; n++) void task(n)
+      while (dealer.queue?.size !== 0)
+        for (const worker of workers) {
+          while (worker.permits > 0 && worker.take() !== undefined);
+          worker.giveBack()
+        }
+      expect(workers.map(({ pieces }) => pieces.size)).to.deep.equal([3, 3])
+    })
+
+    it('fills all places at once if there are enough calls', () => {
       const { task } = tasksOf(dealer)
       const workers = [taker(0, 4), taker(1, 4)]
-      for (let n = 0; n < 6; n++) void task(n)
-      expect(workers.map(({ permits }) => permits)).to.deep.equal([3, 3])
-      for (let n = 0; n < 6; n++) void task(n)
+      for (let n = 0; n < 12; n++) void task(n)
       expect(workers.map(({ permits }) => permits)).to.deep.equal([4, 4])
       expect(dealer.state).to.include({ running: 8, waiting: 4 })
     })
 
     it('gives calls to another worker if one with several places computes', () => {
       const { task } = tasksOf(dealer)
-      const computing = taker(0, 4)
+      const computing = taker(0, 3)
       for (const n of [1, 2, 3]) void task(n)
       computing.take()
       expect(taker(1, 4).runAll()).to.deep.equal([2, 3])
