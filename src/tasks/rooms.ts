@@ -44,13 +44,22 @@ export class RoomFile implements Rooms {
   /** Returns undefined where there can be no such file. */
   static create(): RoomFile | undefined {
     const made = createFile(false, ROOMS * PLACE + WINDOW)
-    return made && new RoomFile(made.file, made.offer)
+    return made && RoomFile.#map(made.file, made.offer)
   }
 
   /** Returns undefined for a file that this process cannot open or map. */
   static open(offer: FileOffer): RoomFile | undefined {
     const file = typeof loadNative() === 'string' ? undefined : openFile(offer)
-    return file === undefined ? undefined : new RoomFile(file, offer)
+    return file === undefined ? undefined : RoomFile.#map(file, offer)
+  }
+
+  /** A process may have a limit for its addresses (`ulimit -v`). */
+  static #map(file: number, offer: FileOffer): RoomFile | undefined {
+    try {
+      return new RoomFile(file, offer)
+    } catch {
+      return closeFile(file)
+    }
   }
 
   private constructor(file: number, offer: FileOffer) {

@@ -3,7 +3,6 @@
  * that die, that have done enough, or that run a task that was given up.
  */
 import { statSync } from 'node:fs'
-import { once } from 'node:events'
 import { createServer, type Server, type Socket } from 'node:net'
 import * as path from 'node:path'
 import { fileURLToPath, pathToFileURL } from 'node:url'
@@ -294,7 +293,9 @@ class RankProcess implements Worker {
 
   /** Its process has ended. Resolves when all that it had sent was read: with false if it has not read its latest piece. */
   async ended(): Promise<boolean> {
-    if (this.#socket?.closed === false) await once(this.#socket, 'close')
+    const socket = this.#socket
+    // The socket has an error before it closes, if the rank has left something unread.
+    if (socket?.closed === false) await new Promise((resolve) => socket.once('close', resolve))
     return !(this.#hasNewPiece && this.#hasUnread)
   }
 

@@ -1,4 +1,4 @@
-/** The `Dealer` takes works from sources and gives them to workers. This file describes all three. */
+/** The `Dealer` takes works from sources and gives them to workers. This file describes all three, and what it knows of a worker. */
 import { setMaxListeners } from 'node:events'
 import type { Thrown } from './thrown.ts'
 

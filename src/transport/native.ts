@@ -344,7 +344,7 @@ function bind(koffi: Koffi) {
       if (pipe2(ends, O_CLOEXEC | O_NONBLOCK) !== 0) throw failed('pipe')
       return ends
     },
-    /** Closes an end of such a pipe, or such a file. In a worker thread, `fs.closeSync` warns of descriptors that `fs` has not opened. */
+    /** Closes what `pipe` or `createFile` has opened. In a worker thread, `fs.closeSync` warns of descriptors that `fs` has not opened. */
     closeDescriptor: (fd: number): unknown => close(fd),
     /**
      * Calls back whenever `fd` is readable, or else writable, and never after `close`. Does not keep the process alive until told to by
