@@ -108,7 +108,7 @@ describe('a pool that a program starts', function () {
     mkdirSync(at(''))
     writeFileSync(at('preload.mjs'), 'globalThis.preloaded = 42')
     const work = 'for (const end = performance.now() + 200; performance.now() < end; ); return preloaded'
-    writeFileSync(at('module.mjs'), `export function answer() { ${work} }`)
+    writeFileSync(at('module.mjs'), `export const answer = function onlyInRank() { ${work} }`)
     const options = ['--import', at('preload.mjs'), '--cpu-prof', '--cpu-prof-dir', at('profiles')]
     const env = { ...process.env, TMPDIR: directory, XDG_RUNTIME_DIR: undefined, NODE_V8_COVERAGE: at('coverage') }
     const child = spawn(process.execPath, [...options, program('watched.js'), at('module.mjs')], { env })
@@ -119,7 +119,7 @@ describe('a pool that a program starts', function () {
     rmSync(at(''), { recursive: true })
     expect(output).to.equal('answer: 42\n')
     for (const files of [coverage, profiles])
-      expect(files?.filter((content) => content.includes('"functionName":"answer"'))).to.have.length(1)
+      expect(files?.filter((content) => content.includes('"functionName":"onlyInRank"'))).to.have.length(1)
   })
 
   it('starts where files may not be large, and gets large arguments there @more', async () => {

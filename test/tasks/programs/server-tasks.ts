@@ -15,8 +15,17 @@ export const same = <T>(value: T): T => value
 export const someOf = (one: Uint8Array, other: Uint8Array): readonly unknown[] =>
   [one, other].flatMap((array) => [array[0], array[array.length >> 1], array.at(-1)])
 export const increased = (array: Uint8Array): Uint8Array => array.map((value) => value + 1)
-export function spin(): never {
+/** These two make a file when they have begun, and never end. */
+export function spin(file: string): never {
+  touch(file)
   for (;;);
+}
+export function hang(file: string): Promise<void> {
+  touch(file)
+  return pause(1e9)
+}
+export async function waitFor(file: string): Promise<void> {
+  while (!existsSync(file)) await pause(5)
 }
 export const spinIf = (isEndless: number): void => {
   while (isEndless === 1);

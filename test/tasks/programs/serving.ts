@@ -16,24 +16,36 @@ const until = async (test: () => unknown): Promise<void> => {
   while (test() !== true) await pause(5)
 }
 
+let files = 0
+/** Starts a task that makes a file, and waits for that. Resolves with a function that gives the call up. */
+async function begun(task: Pool['tasks']['spin' | 'hang']): Promise<() => Promise<void>> {
+  const file = join(tmpdir(), `begun-${files++}`)
+  const controller = new AbortController()
+  const call = task.run([file], { signal: controller.signal, retries: 3 })
+  await until(() => existsSync(file))
+  rmSync(file)
+  return async () => {
+    controller.abort('enough')
+    await rejects(call, { code: 'ERR_ABORTED', name: 'AbortError', cause: 'enough' })
+  }
+}
+
 const rules: Record<string, () => Promise<void>> = {
   async 'gives up what takes too long'() {
     await using pool = await start({ ranks: 2 })
     const { spin, wait, pid } = pool.tasks
     deepEqual(pool.state, { ranks: 2, ready: 2, running: 0, waiting: 0, done: 0, failed: 0 })
     const pids = new Set(await Promise.all([wait(50), wait(50)].map(async (done) => (await done, pid()))))
-    const controller = new AbortController()
-    const given = [spin.run([], { timeout: 100, retries: 3 }), spin.run([], { signal: controller.signal })]
+    const given = [await begun(spin), await begun(spin)]
     // A call that has not started never does.
     const late = pid.run([], { timeout: 50 })
     deepEqual(pool.state, { ranks: 2, ready: 2, running: 2, waiting: 1, done: 4, failed: 0 })
-    setTimeout(() => controller.abort('enough'), 100)
-    await rejects(late, { code: 'ERR_TIMEOUT' })
-    await rejects(given[0] as Promise<never>, { code: 'ERR_TIMEOUT' })
-    await rejects(given[1] as Promise<never>, { code: 'ERR_ABORTED', name: 'AbortError', cause: 'enough' })
+    await rejects(late, { code: 'ERR_TIMEOUT', message: /it had not started$/ })
+    for (const giveUp of given) await giveUp()
     ok(!pids.has(await pid()))
     await until(() => pool.state.ready === 2)
     deepEqual(pool.state, { ranks: 2, ready: 2, running: 0, waiting: 0, done: 5, failed: 3 })
+    await rejects(wait.run([1e6], { timeout: 100, retries: 3 }), { code: 'ERR_TIMEOUT' })
     await rejects(pid.run([], { signal: AbortSignal.abort() }), { code: 'ERR_ABORTED' })
     await rejects(async () => pid.run([], { timeot: 3 } as never), /unknown option timeot; legal: signal, timeout/)
   },
@@ -55,23 +67,28 @@ const rules: Record<string, () => Promise<void>> = {
 
   async 'runs several tasks on a rank'() {
     await using pool = await start({ ranks: 1, concurrency: 4, queueLimit: 1 })
-    const { wait, pid, compute } = pool.tasks
+    const { wait, waitFor, hang, pid, compute } = pool.tasks
     const first = await pid()
-    const begun = performance.now()
+    const asked = performance.now()
     const calls = [1, 2, 3, 4, 5].map(() => wait(200))
     deepEqual([pool.state.running, pool.state.waiting], [4, 1])
     await rejects(pid(), { code: 'ERR_BUSY' })
     await Promise.all(calls)
-    ok(performance.now() - begun < 800)
+    ok(performance.now() - asked < 800)
     // One place of four is lost: the rank goes on. With the second one it is replaced after its other tasks.
-    await rejects(wait.run([1e6], { timeout: 10 }), { code: 'ERR_TIMEOUT' })
-    const other = wait(900)
+    const file = join(tmpdir(), 'enough')
+    const other = waitFor(file)
+    const [giveUpOne, giveUpAnother] = [await begun(hang), await begun(hang)]
+    await giveUpOne()
     await pause(300)
     equal(await pid(), first)
-    await rejects(wait.run([1e6], { timeout: 10 }), { code: 'ERR_TIMEOUT' })
+    await giveUpAnother()
     await pause(300)
     const next = pid()
-    equal(await Promise.race([next, other]), 900)
+    deepEqual([pool.state.running, pool.state.waiting], [1, 1])
+    writeFileSync(file, '')
+    await other
+    rmSync(file)
     ok((await next) !== first)
     // A call never waits behind one that computes.
     await Promise.all([compute(100), compute(1)])
