@@ -202,7 +202,7 @@ export class Dealer {
       this.#mapRound = this.queue?.nextRound ?? 0
       this.#start(state, work)
     } else if (takers === undefined) return false
-    else if (worker.taker !== undefined) takers.permit(state, 1)
+    else if (worker.taker !== undefined) takers.permitShare(state)
     else {
       const call = takers.shift()
       if (call !== undefined) this.#start(state, call)
@@ -223,7 +223,8 @@ export class Dealer {
     takers.sweep()
     if (this.#line.size === 0) return
     const { places } = this
-    const room = this.#room
+    // While a map waits, each call has its round, or the map would never have its turn.
+    const room = this.#hasMaps ? 0 : this.#room
     // A source that goes to the end of the line comes again in this loop.
     for (const source of this.#line) {
       if (queue.isFull) return

@@ -72,7 +72,13 @@ export class Takers {
     return uncovered > 0
   }
 
-  permit(state: WorkerState, count: number): void {
+  /** Gives a worker that is ready its share of the waiting calls. Half of its free places are left, which maps may need. */
+  permitShare(state: WorkerState): void {
+    const share = Math.min(this.queue.size / this.#states.size, state.room / 2)
+    this.#permit(state, Math.max(1, Math.floor(share)))
+  }
+
+  #permit(state: WorkerState, count: number): void {
     this.forgetVacancy(state)
     state.permits += count
     state.worker.permit?.(count)
@@ -101,7 +107,7 @@ export class Takers {
       const state = this.#leastLoaded() ?? this.#withVacancy()
       if (state === undefined) break
       const count = Math.min(Math.max(1, state.unreserved), Math.ceil(surplus / this.#states.size))
-      this.permit(state, count)
+      this.#permit(state, count)
       surplus -= count
       free -= count
     }

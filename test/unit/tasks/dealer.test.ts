@@ -264,6 +264,28 @@ describe('the dealer of a pool', () => {
       }
     })
 
+    it('gives a map its turn, although further calls come for which places are free', () => {
+      const { task } = tasksOf(dealer)
+      const worker = taker(0, 100)
+      void task(0)
+      void task.map(['x'])
+      for (let n = 1; n < 5; n++) {
+        void task(n)
+        while (worker.permits > 0 && worker.take() !== undefined);
+        worker.giveBack()
+      }
+      expect([...worker.pieces.values()].flatMap(({ items }) => items)).to.include('x')
+    })
+
+    it('starts many calls in one turn beside a map, if places are left for that', () => {
+      const { task } = tasksOf(dealer)
+      const worker = taker(0, 20)
+      void task.map(['x', 'y', 'z'])
+      for (let n = 0; n < 30; n++) void task(n)
+      worker.awaits()
+      expect(worker.permits).to.equal(9)
+    })
+
     it('lets no call pass an earlier one for which a place is free', () => {
       const { task, other } = tasksOf(dealer)
       const workers = [taker(0), taker(1)]
