@@ -48,6 +48,7 @@ export class Dealer {
   #failure: { readonly error: unknown } | undefined
   readonly #changes: (() => void)[] = []
   #isDealing = false
+  #nextDeal: Promise<void> | undefined
   /** Calls and items. */
   #done = 0
   #failed = 0
@@ -176,9 +177,17 @@ export class Dealer {
       const hasMaps = this.#hasMaps
       if (!hasMaps) this.#mapRound = takers.queue.round + 1
       // Maps, and what another worker has left, need a worker that is ready.
-      takers.spread(!hasMaps && this.#again.size === 0, isOffered)
+      if (takers.spread(!hasMaps && this.#again.size === 0, isOffered)) this.#dealSoon()
     }
     this.#isDealing = false
+  }
+
+  /** Deals again when the program has made all the calls that it makes at once. */
+  #dealSoon(): void {
+    this.#nextDeal ??= Promise.resolve().then(() => {
+      this.#nextDeal = undefined
+      this.#deal()
+    })
   }
 
   /** Of the workers with the fewest tasks, the one that has worked last, because it answers most quickly. */

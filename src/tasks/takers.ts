@@ -93,8 +93,9 @@ export class Takers {
    * Gives permits for the waiting calls that have none, so that workers need not ask for each.
    * @param isAllowed false: workers shall become ready, and keep no places
    * @param isGrowing the program may be making further calls. One message for all of them is cheaper than one for each
+   * @returns true if permits were held back for that reason
    */
-  spread(isAllowed: boolean, isGrowing: boolean): void {
+  spread(isAllowed: boolean, isGrowing: boolean): boolean {
     const { queue } = this
     let surplus = isAllowed ? queue.size : 0
     let free = 0
@@ -102,16 +103,16 @@ export class Takers {
       surplus -= Math.max(0, state.permits)
       free += state.unreserved
     }
-    // A worker with a free place is not ready, so a message of it will follow.
-    while (surplus > 0 && !(isGrowing && surplus < free)) {
+    const isHeldBack = isGrowing && surplus > 0 && surplus < free
+    while (surplus > 0 && !isHeldBack) {
       const state = this.#leastLoaded() ?? this.#withVacancy()
       if (state === undefined) break
       const count = Math.min(Math.max(1, state.unreserved), Math.ceil(surplus / this.#states.size))
       this.#permit(state, count)
       surplus -= count
-      free -= count
     }
     queue.hasSurplus = surplus > 0
+    return isHeldBack
   }
 
   #leastLoaded(): WorkerState | undefined {

@@ -344,16 +344,12 @@ describe('the dealer of a pool', () => {
       expect(worker.runAll()).to.deep.equal([{ n: 1 }])
     })
 
-    it('spreads a few calls evenly over workers with several places', () => {
+    it('spreads a few calls evenly over workers with several places', async () => {
       const { task } = tasksOf(dealer)
       const workers = [taker(0, 10), taker(1, 10)]
       for (let n = 0; n < 6; n++) void task(n)
-      while (dealer.queue?.size !== 0)
-        for (const worker of workers) {
-          while (worker.permits > 0 && worker.take() !== undefined);
-          worker.giveBack()
-        }
-      expect(workers.map(({ pieces }) => pieces.size)).to.deep.equal([3, 3])
+      await setImmediate()
+      expect(workers.map(({ permits }) => permits)).to.deep.equal([3, 3])
     })
 
     it('fills all places at once if there are enough calls', () => {
