@@ -48,7 +48,7 @@ export class Dealer {
   #failure: { readonly error: unknown } | undefined
   readonly #changes: (() => void)[] = []
   #isDealing = false
-  #nextDeal: Promise<void> | undefined
+  #isDealingSoon = false
   /** Calls and items. */
   #done = 0
   #failed = 0
@@ -184,10 +184,14 @@ export class Dealer {
 
   /** Deals again when the program has made all the calls that it makes at once. */
   #dealSoon(): void {
-    this.#nextDeal ??= Promise.resolve().then(() => {
-      this.#nextDeal = undefined
-      this.#deal()
-    })
+    if (this.#isDealingSoon) return
+    this.#isDealingSoon = true
+    void Promise.resolve().then(this.#dealAgain)
+  }
+
+  readonly #dealAgain = (): void => {
+    this.#isDealingSoon = false
+    this.#deal()
   }
 
   /** Of the workers with the fewest tasks, the one that has worked last, because it answers most quickly. */
