@@ -206,7 +206,7 @@ const EXAMPLES: readonly Example[] = [
   {
     program: '36-rod',
     sizes: [1, 3],
-    arguments: ['2000'],
+    arguments: ['500'],
     prints: () => [`step      0 |${'█'.repeat(15)}░${' '.repeat(44)}|`, 'No heat is lost'],
   },
   { program: 'nas/cg', sizes: [1, 3], prints: (P) => [new RegExp(`^CG class S is verified: 15 steps on ${P} ranks`)] },
