@@ -47,7 +47,7 @@ interface QueuedCall {
   taker: number | undefined
 }
 
-/** The pool's side. What it tells of waiting calls is as of the latest `sweep`. */
+/** The pool's side of the queue. A call that a rank has taken counts as waiting until the next `sweep`. */
 export class CallQueue {
   /** The names of the tasks, by their numbers. */
   readonly tasks: readonly string[]

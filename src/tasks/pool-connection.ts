@@ -70,7 +70,7 @@ export function writeTo(socket: Socket, bytes: Buffer, length = bytes.length): b
 
 /** Five numbers: kind, id, number, and of the value its type and the bytes that follow. A type below 0 is the room of the value, negated. */
 const HEAD_BYTES = 40
-/** What has become of the latest piece, in the first word of the file's table. */
+/** The first word of the file's table holds the state of the latest piece. */
 const [SENT, BEGUN, WITHDRAWN] = [0, 1, 2]
 
 /** The next message overwrites the bytes. */

@@ -138,7 +138,7 @@ export interface RankSettings extends Pick<PoolSettings, 'tasksPerRank' | 'memor
   readonly queue: FileOffer | undefined
 }
 
-/** What a rank tells when it has loaded the module. */
+/** A rank sends this when it has loaded the module. */
 export interface Loaded {
   readonly tasks: readonly string[]
   /** The file for large values. */

@@ -1,4 +1,4 @@
-/** The `Dealer` takes works from sources and gives them to workers. This file describes all three, and what it knows of a worker. */
+/** The `Dealer` takes works from sources and gives them to workers. This file describes all three, and the state of a worker. */
 import { setMaxListeners } from 'node:events'
 import type { Thrown } from './thrown.ts'
 
@@ -60,7 +60,7 @@ export interface Worker {
   end?(): void
 }
 
-/** What the dealer knows of a worker. */
+/** The dealer keeps one for each worker: its works, its permits and its signs of life. */
 export class WorkerState {
   readonly worker: Worker
   /** By their numbers. */

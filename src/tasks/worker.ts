@@ -76,7 +76,7 @@ const clientAt = (id: number, isQueued: boolean): Client => ({
   },
 })
 
-/** What the pool has not been told yet, see `Readiness`. */
+/** The next `Readiness` tells the pool of these pieces and permits. */
 const awaiting = new Set<number>()
 let unused = 0
 /** Places that this rank has kept for the next calls of the queue. */

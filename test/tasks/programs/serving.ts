@@ -174,7 +174,7 @@ const rules: Record<string, () => Promise<void>> = {
     const isDead = (): boolean =>
       readFileSync(`/proc/${first}/stat`, 'latin1').includes(') Z ') && readdirSync(`/proc/${first}/task`).length === 1
     // This process reads nothing until the rank is dead.
-    while (!isDead());
+    for (const end = performance.now() + 60_000; !isDead();) ok(performance.now() < end, 'the rank has not died')
     const after = same('after')
     await Promise.all([rejects(fatal, { code: 'ERR_RANK_FAILED' }), before, after])
   },
