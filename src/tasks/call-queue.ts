@@ -97,7 +97,7 @@ export class CallQueue {
   add(work: Work, hasPlace: boolean): void {
     const { id, source, items } = work
     const { table } = this.#rooms
-    const record = encodeRecord(items[0])
+    const record = work.encoded ?? encodeRecord(items[0])
     let slot = 0
     while (this.#calls[slot] !== undefined) slot++
     const room = record.length > LARGE ? (this.#rooms.store(record) as number) : 0

@@ -24,6 +24,8 @@ const GROWTH = 8
 const MOST_ITEMS = 65_536
 /** For each place, the queue holds so many calls of a task, and as many more as a worker does in so many milliseconds. */
 const [QUEUED, QUEUE_TIME] = [2, 1]
+/** Milliseconds for which the dealer puts uncopied arguments into the queue before the event loop gets a turn. */
+const FILL_TIME = 10
 /** Milliseconds that a task has to end after it was given up. */
 const GRACE = 250
 /** A worker with such a task and others is asked every so many milliseconds whether it reacts, and has to answer one of so many times. */
@@ -49,6 +51,8 @@ export class Dealer {
   readonly #changes: (() => void)[] = []
   #isDealing = false
   #isDealingSoon = false
+  /** Milliseconds that uncopied arguments have taken in this turn of the event loop. */
+  #fillTime = 0
   /** Calls and items. */
   #done = 0
   #failed = 0
@@ -210,7 +214,7 @@ export class Dealer {
     const takers = this.#takers?.needWorker === true ? this.#takers : undefined
     const isQueuesTurn =
       takers !== undefined && this.#again.size === 0 && (!this.#hasMaps || takers.queue.nextRound <= this.#mapRound)
-    const work = isQueuesTurn ? undefined : this.#next(worker, takers !== undefined)
+    const work = isQueuesTurn ? undefined : this.#next(worker, takers !== undefined || this.#isPausing)
     if (work !== undefined) {
       this.#mapRound = this.queue?.nextRound ?? 0
       this.#start(state, work)
@@ -240,22 +244,40 @@ export class Dealer {
     const room = this.#hasMaps ? 0 : this.#room
     // A source that goes to the end of the line comes again in this loop.
     for (const source of this.#line) {
-      if (queue.isFull) return
+      if (queue.isFull || this.#isPausing) return
       const most = places * (QUEUED + QUEUE_TIME / (this.#pace.get(source.task) ?? Infinity))
       if (!source.isCall || queue.countOf(source) >= most) continue
       const call = this.#nextOf(source)
       if (call === undefined) continue
       call.id = ++this.#latestId
+      const begun = call.isUncopied ? performance.now() : undefined
       try {
         queue.add(call, queue.size < room)
         call.wasQueued = true
       } catch (error) {
         this.#refuse(call, error)
       }
+      if (begun !== undefined) this.#countFill(performance.now() - begun)
     }
   }
 
-  /** @param hasQueued calls wait in the queue, which no later one may pass */
+  /** No further call leaves its source before the next turn of the event loop. */
+  get #isPausing(): boolean {
+    return this.#fillTime > FILL_TIME
+  }
+
+  #countFill(time: number): void {
+    if (this.#fillTime === 0) setImmediate(this.#beginTurn)
+    this.#fillTime += time
+  }
+
+  readonly #beginTurn = (): void => {
+    const wasPausing = this.#isPausing
+    this.#fillTime = 0
+    if (wasPausing) this.#deal()
+  }
+
+  /** @param hasQueued calls wait in the queue or for it, and no later one may pass them */
   #next({ isCaller }: Worker, hasQueued: boolean): Work | undefined {
     for (const work of this.#again) {
       this.#again.delete(work)
@@ -289,12 +311,13 @@ export class Dealer {
   }
 
   #start(state: WorkerState, work: Work): void {
-    const { source, items, done, isLimited } = work
+    const { source, items, encoded, done, isLimited } = work
     const { task, isCall, options } = source
     work.id = ++this.#latestId
     this.#takers?.forgetVacancy(state)
+    const piece = { task, isCall, items: done === 0 ? items : items.slice(done) }
     try {
-      state.worker.send(work.id, { task, isCall, items: done === 0 ? items : items.slice(done) }, isLimited)
+      state.worker.send(work.id, encoded === undefined ? piece : { ...piece, encoded }, isLimited)
     } catch (error) {
       return this.#refuse(work, error)
     }

@@ -9,7 +9,7 @@ import { descriptorOf } from '../node-internals.ts'
 import { LARGE, type Enclosure, type StateRequest } from '../protocol/control.ts'
 import type { ShareRequest } from './pool-state.ts'
 import type { RoomFile } from './rooms.ts'
-import { codec, encodeRecord, HEAD_BYTES as RECORD_HEAD } from './values.ts'
+import { codec, encodeRecord, HEAD_BYTES as RECORD_HEAD, type Encoded } from './values.ts'
 
 /** The topics of messages. In brackets: its number, and its value. The first seven belong to a piece, whose id they have. */
 export const Topic = Object.freeze({
@@ -109,8 +109,12 @@ export class PoolConnection {
 
   /** Throws when a message cannot carry the value. */
   send(kind: number, id = 0, number = 0, value?: unknown): void {
-    const { type, length, pieces } = encodeRecord(value)
-    const room = length >= LARGE && kind <= Topic.last ? this.file?.store({ type, length, pieces }) : undefined
+    this.sendRecord(kind, id, number, encodeRecord(value))
+  }
+
+  sendRecord(kind: number, id: number, number: number, record: Encoded): void {
+    const { type, length, pieces } = record
+    const room = length >= LARGE && kind <= Topic.last ? this.file?.store(record) : undefined
     if (kind <= Topic.items) this.#mark(SENT)
     const size = room === undefined ? length - RECORD_HEAD : 0
     const bytes = HEAD_BYTES + size > LARGE ? Buffer.allocUnsafeSlow(HEAD_BYTES + size) : this.#bytes

@@ -7,9 +7,10 @@
  */
 import { allowFailure, ANY_SOURCE, finalize, MpiError, PROC_NULL, world, type Communicator } from '../index.ts'
 import { Dealer } from './dealer.ts'
-import { checkSettings, createRemotes, type PoolOptions, type Remotes } from './remotes.ts'
+import { checkSettings, createRemotes, POOL_OPTIONS, type PoolOptions, type Remotes } from './remotes.ts'
 import { perform, type Tasks } from './server.ts'
 import { describeThrown, nameValue, reviveThrown, type Thrown } from './thrown.ts'
+import { unpackItem } from './values.ts'
 import type { Piece, Reply, Worker } from './work.ts'
 
 export { startPool, type PoolSettings, type StartedPool } from './start-pool.ts'
@@ -50,7 +51,7 @@ export async function pool(
 ): Promise<unknown> {
   checkTasks(tasks)
   const options = typeof second === 'function' ? {} : second
-  checkSettings(options, ['retries'])
+  checkSettings(options, POOL_OPTIONS)
   if (refusal !== undefined) throw new Error(refusal)
   const names = Object.keys(tasks).join(', ')
   const ranks = await world.duplicate().catch((error: unknown) => {
@@ -117,7 +118,8 @@ async function serve(ranks: Communicator, tasks: Tasks): Promise<unknown> {
     if ('isOver' in order) continue
     // On rank 0, the program's timers and sockets get their turns between pieces.
     if (ranks.rank === 0) await new Promise((resolve) => setImmediate(resolve))
-    await perform(tasks, order, {
+    const piece = order.encoded === undefined ? order : { ...order, items: [unpackItem(order.encoded)] }
+    await perform(tasks, piece, {
       rank: ranks.rank,
       send: async (reply) => {
         // If rank 0 has ended, nobody needs the reply, and the loop ends.

@@ -5,12 +5,18 @@ import { MpiError } from '../errors.ts'
 import { misspeltOption } from '../nearest.ts'
 import type { Dealer } from './dealer.ts'
 import { refuseNested } from './server.ts'
-import { copyArguments } from './values.ts'
+import { nameValue } from './thrown.ts'
+import { copyOfFew, packItem } from './values.ts'
 import { onAbort, Work, type Source } from './work.ts'
 
 export interface PoolOptions {
   /** How often a call or an item may run again when its rank has died. @default 0, and for calls and maps what their pool has */
   retries?: number | undefined
+  /**
+   * False: the program leaves the arguments of a call unchanged until the call has ended. Then a call that waits needs no copy of them.
+   * @default true, and for calls what their pool has
+   */
+  copyArguments?: boolean | undefined
 }
 
 export interface CallOptions extends PoolOptions {
@@ -20,7 +26,7 @@ export interface CallOptions extends PoolOptions {
   timeout?: number | undefined
 }
 
-export interface MapOptions extends CallOptions {
+export interface MapOptions extends Omit<CallOptions, 'copyArguments'> {
   /** Items that a rank gets at a time. @default as many as it does in a few milliseconds */
   chunkSize?: number | undefined
   /** Called as results come. `total` is Infinity as long as the length of `items` is unknown. */
@@ -55,8 +61,9 @@ type Task = (...values: unknown[]) => unknown
 
 type Defaults = PoolOptions & { readonly queueLimit?: number | undefined }
 
-const CALL_OPTIONS = ['signal', 'timeout', 'retries']
-const MAP_OPTIONS = ['chunkSize', ...CALL_OPTIONS, 'onProgress']
+export const POOL_OPTIONS = ['retries', 'copyArguments']
+const CALL_OPTIONS = ['signal', 'timeout', ...POOL_OPTIONS]
+const MAP_OPTIONS = ['chunkSize', 'signal', 'timeout', 'retries', 'onProgress']
 
 /** The tasks of a pool as functions that give work to the dealer. */
 export function createRemotes(
@@ -119,7 +126,7 @@ class CallSource implements Source {
     return call
   }
 
-  add(values: readonly unknown[], { signal, timeout, retries }: CallOptions = {}): Promise<unknown> {
+  add(values: readonly unknown[], { signal, timeout, retries, copyArguments }: CallOptions = {}): Promise<unknown> {
     const { task } = this
     const dealer = this.#dealer
     const { queueLimit, retries: usual = 0 } = this.#defaults
@@ -165,11 +172,27 @@ class CallSource implements Source {
       call.isLimited = signal !== undefined || timeout !== undefined
       if (timeout !== undefined) timer = setTimeout(end, timeout, 'ERR_TIMEOUT', `timed out after ${timeout} ms`)
       if (signal !== undefined) forgetSignal = onAbort(signal, abort)
+      call.isUncopied = (copyArguments ?? this.#defaults.copyArguments) === false
+      // The queue makes a copy itself, which lasts until a worker takes the call.
+      const triesQueue = dealer.queue !== undefined && call.retries === 0
+      if (!triesQueue) keepArguments(call, values, fail)
+      if (call.isOver) return
       this.#waiting.add(call)
       dealer.offer(this)
-      // The program may change its arguments while the call waits, or before it is sent again.
-      if (!call.wasQueued || call.retries > 0) call.items = [copyArguments(values)]
+      if (triesQueue && !call.wasQueued && !call.isOver) keepArguments(call, values, fail)
     })
+  }
+}
+
+/** The program may change its arguments while the call waits, or before it is sent again. */
+function keepArguments(call: Work, values: readonly unknown[], fail: (error: unknown) => void): void {
+  if (call.isUncopied) return
+  try {
+    const copy = copyOfFew(values)
+    if (copy === undefined) call.encoded = packItem(values)
+    call.items = [copy ?? []]
+  } catch (error) {
+    fail(nameValue(error, `${call.source.task}: arguments`, [values]))
   }
 }
 
@@ -400,6 +423,7 @@ const COUNT = [
   'a whole number, 0 or more',
   (n: unknown) => n === Infinity || (Number.isSafeInteger(n) && Number(n) >= 0),
 ] as const
+const FLAG = ['true or false', (value: unknown) => typeof value === 'boolean'] as const
 const LONGEST = 2 ** 31 - 1
 
 const LEGAL: Readonly<Record<string, readonly [text: string, isLegal: (value: unknown) => boolean]>> = {
@@ -408,7 +432,8 @@ const LEGAL: Readonly<Record<string, readonly [text: string, isLegal: (value: un
   timeout: [`milliseconds 0 … ${LONGEST}`, (n) => typeof n === 'number' && n >= 0 && n <= LONGEST],
   retries: COUNT,
   onProgress: ['a function', (listener) => typeof listener === 'function'],
-  finish: ['true or false', (value) => typeof value === 'boolean'],
+  finish: FLAG,
+  copyArguments: FLAG,
   queueLimit: COUNT,
   concurrency: ['a whole number from 1 to 1000', (n) => Number.isInteger(n) && Number(n) >= 1 && Number(n) <= 1000],
   tasksPerRank: ['a whole number from 1 on', (n) => n === Infinity || (Number.isSafeInteger(n) && Number(n) >= 1)],

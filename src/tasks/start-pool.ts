@@ -15,7 +15,7 @@ import { CallQueue } from './call-queue.ts'
 import { Dealer } from './dealer.ts'
 import { Topic, PoolConnection, socketPath, writeTo, type PoolRequest } from './pool-connection.ts'
 import { PoolState } from './pool-state.ts'
-import { checkSettings, createRemotes, type PoolOptions, type Remotes } from './remotes.ts'
+import { checkSettings, createRemotes, POOL_OPTIONS, type PoolOptions, type Remotes } from './remotes.ts'
 import { RoomFile } from './rooms.ts'
 import { reviveThrown, type Thrown } from './thrown.ts'
 import type { Piece, Readiness, Reply, Worker } from './work.ts'
@@ -62,15 +62,15 @@ const GRACE = 250
  * console.log(await tasks.fibonacci(40))
  */
 export async function startPool<M>(module: URL | string, settings: PoolSettings = {}): Promise<StartedPool<M>> {
-  const own = ['retries', 'concurrency', 'queueLimit', 'tasksPerRank', 'memoryPerRank']
+  const own = [...POOL_OPTIONS, 'concurrency', 'queueLimit', 'tasksPerRank', 'memoryPerRank']
   checkSettings(settings, typeof settings === 'object' ? own : ['ranks', 'retries'])
-  const { retries, concurrency = 1, queueLimit, tasksPerRank, memoryPerRank, ...launching } = settings
+  const { retries, copyArguments, concurrency = 1, queueLimit, tasksPerRank, memoryPerRank, ...launching } = settings
   const file = fileOf(module)
   // `node --watch` restarts this program if a module changes that it has imported. This import fails before the module runs.
   void import(pathToFileURL(file).href, { with: { type: 'json' } }).catch(() => {})
   const pool = new RankPool(file, withoutTimeout(launching), { concurrency, tasksPerRank, memoryPerRank })
   const names = await pool.start()
-  const tasks = createRemotes(names, pool.dealer, { retries, queueLimit }) as unknown as Remotes<M>
+  const tasks = createRemotes(names, pool.dealer, { retries, copyArguments, queueLimit }) as unknown as Remotes<M>
   return {
     tasks,
     get state() {
@@ -205,11 +205,12 @@ class RankProcess implements Worker {
       .unref()
   }
 
-  send(id: number, { task, isCall, items }: Piece): void {
+  send(id: number, { task, isCall, items, encoded }: Piece): void {
     const number = this.tasks?.indexOf(task) ?? -1
     if (number < 0)
       throw new Error(`${this.name} has no task ${task}, because the module has changed since the pool started`)
-    this.connection.send(isCall ? Topic.call : Topic.items, id, number, isCall ? items[0] : items)
+    if (encoded !== undefined) this.connection.sendRecord(Topic.call, id, number, encoded)
+    else this.connection.send(isCall ? Topic.call : Topic.items, id, number, isCall ? items[0] : items)
     this.#hasNewPiece = true
   }
 

@@ -8,11 +8,11 @@ import { loadNative } from '../transport/native.ts'
 import { bodyOf, ownedBody } from '../wire/body.ts'
 import { Codec } from '../wire/codec.ts'
 import { Parts } from '../wire/parts.ts'
-import { allocate, Code } from '../wire/payload.ts'
+import { allocate, Code, rawCodeOf } from '../wire/payload.ts'
 import { hasKeysBesideIndexes } from '../wire/tree.ts'
 import { bytesOf } from '../wire/types.ts'
 
-/** The bytes of a value, until the next one is encoded. */
+/** The bytes of a value. The next encoding may overwrite them. */
 export interface Encoded {
   readonly type: number
   /** Of the record. */
@@ -30,57 +30,57 @@ export interface Copy {
 }
 
 /** A copy of so many objects takes some 100 µs. */
-const MOST_COPIES = 1000
+const MOST_OBJECTS = 1000
 
 /**
- * Copies the arguments of a call that waits, because the program may change its own meanwhile. Of more than 1000 objects, the inner ones
- * stay the program's.
+ * Copies the arguments of a call object by object, so their strings need no new memory. Returns undefined if the caller has to encode
+ * them instead: for many objects, which take as long to copy as to encode, and for rare kinds of objects.
  */
-export function copyArguments(values: readonly unknown[]): readonly unknown[] {
-  if (values.every((value) => typeof value !== 'object')) return values.slice()
-  const copies = new Map<unknown, unknown>()
-  const copy = (value: unknown): unknown => {
-    if (typeof value !== 'object' || value === null || copies.size === MOST_COPIES) return value
-    if (!copies.has(value)) copies.set(value, shallowCopyOf(value))
-    return copies.get(value)
+export function copyOfFew(values: readonly unknown[]): readonly unknown[] | undefined {
+  const all = values.slice()
+  if (all.every((value) => typeof value !== 'object')) return all
+  const copies = new Map<object, object>([[values, all]])
+  const copyPart = <K extends string | number>(owner: Record<K, unknown>, key: K): boolean => {
+    const part = owner[key]
+    if (typeof part !== 'object' || part === null) return true
+    const copy = copies.get(part) ?? (copies.size < MOST_OBJECTS ? shallowCopyOf(part) : undefined)
+    if (copy === undefined) return false
+    copies.set(part, copy)
+    owner[key] = copy
+    return true
   }
-  const all = copy(values) as readonly unknown[]
-  // The parts of each copy are copied behind it.
-  for (const [value, made] of copies) {
-    if (made === value) continue
-    if (Array.isArray(made)) {
-      for (let i = 0; i < made.length && copies.size < MOST_COPIES; i++)
-        if (typeof made[i] === 'object') made[i] = copy(made[i])
-    } else if (isRecord(made)) for (const key in made) made[key] = copy(made[key])
-  }
+  // The loop also reaches the copies that it adds.
+  for (const copy of copies.values())
+    if (Array.isArray(copy)) {
+      for (let i = 0; i < copy.length; i++) if (typeof copy[i] === 'object' && !copyPart(copy, i)) return undefined
+    } else if (isRecord(copy)) for (const key in copy) if (!copyPart(copy, key)) return undefined
   return all
+}
+
+function shallowCopyOf(value: object): object | undefined {
+  if (isRecord(value)) return { ...value }
+  if (Array.isArray(value)) return hasKeysBesideIndexes(value, value.length) ? undefined : value.slice()
+  const isLeaf = value instanceof Date || rawCodeOf(value) !== undefined
+  if (!isLeaf) return undefined
+  return ArrayBuffer.isView(value) && value.byteLength >= LARGE
+    ? copyOfArray(value)
+    : (codec.pack(value).value as object)
+}
+
+function isRecord(value: object): value is Record<string, unknown> {
+  return Object.getPrototypeOf(value) === Object.prototype
 }
 
 /** The latest copies of large arrays, while calls have them. */
 const latest = new WeakMap<object, WeakRef<ArrayBufferView>>()
 
 /** Many calls may wait with the same array. To compare it takes a small part of the time of a copy, which needs new memory. */
-function copyOfArray(array: ArrayBufferView): unknown {
+function copyOfArray(array: ArrayBufferView): ArrayBufferView {
   const before = latest.get(array)?.deref()
   if (before !== undefined && Buffer.compare(bytesOf(before), bytesOf(array)) === 0) return before
   const copy = codec.pack(array).value as ArrayBufferView
   latest.set(array, new WeakRef(copy))
   return copy
-}
-
-function shallowCopyOf(value: object): unknown {
-  try {
-    if (ArrayBuffer.isView(value) && value.byteLength >= LARGE) return copyOfArray(value)
-    if (Array.isArray(value) && !hasKeysBesideIndexes(value, value.length)) return value.slice()
-    return isRecord(value) ? { ...value } : codec.pack(value).value
-  } catch {
-    // No message can carry it, of which the call will tell.
-    return value
-  }
-}
-
-function isRecord(value: unknown): value is Record<string, unknown> {
-  return Object.getPrototypeOf(value) === Object.prototype
 }
 
 /** Of the two words before the bytes of a record. */
@@ -98,7 +98,8 @@ export function encodeRecord(value: unknown): Encoded {
   return { type, length: HEAD_BYTES + bytes, pieces: [bodyOf(body).bytes, ...rest] }
 }
 
-export function packItem(value: unknown): Item {
+/** Like `encodeRecord`, but the bytes are a copy that stays. */
+export function packItem(value: unknown): Item & Encoded {
   const { type, length, pieces } = encodeRecord(value)
   return { type, length, pieces: [Buffer.concat(pieces)] }
 }

@@ -1,6 +1,7 @@
 /** The `Dealer` takes works from sources and gives them to workers. This file describes all three, and the state of a worker. */
 import { setMaxListeners } from 'node:events'
 import type { Thrown } from './thrown.ts'
+import type { Encoded } from './values.ts'
 
 /** Work for a worker. */
 export interface Piece {
@@ -8,6 +9,8 @@ export interface Piece {
   /** Each item is a list of arguments; else each is the one argument. */
   readonly isCall: boolean
   readonly items: readonly unknown[]
+  /** The arguments of a call, if they are encoded already. They replace its item. */
+  readonly encoded?: Encoded
 }
 
 /** The results of the next items of a piece, which took `time` ms. */
@@ -168,6 +171,10 @@ export class Work {
   readonly source: Source
   /** Of a call, the one item is the list of its arguments. */
   items: readonly unknown[]
+  /** As in `Piece`. */
+  encoded: Encoded | undefined
+  /** The call has no copy of its arguments, because the program has promised to leave them unchanged. */
+  isUncopied = false
   /** How often it may run again because its worker has died. */
   readonly retries: number
   /** Gets the results of the items from the number `from` on. */

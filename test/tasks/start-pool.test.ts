@@ -65,6 +65,8 @@ describe('a pool that a program starts', function () {
     'gives up a map, and its items alone for their time @more',
     'runs several tasks on a rank @more',
     'gives each call the large arrays that it was called with @more',
+    'gives each call the objects that it was called with, however many they are @more',
+    'needs no memory for the arguments of waiting calls if it need not copy them @more',
     'runs each call once, and none behind a long one while a rank is free @more',
     'starts the calls of a task in their order on several ranks @more',
     'goes on with the next call while the program computes @more',

@@ -3,6 +3,7 @@ import { deepEqual, equal, ok, rejects, throws } from 'node:assert/strict'
 import { setTimeout as pause } from 'node:timers/promises'
 import { isMpiError, Op, world } from 'zmpi'
 import { pool } from 'zmpi/pool'
+import { checkChangedArguments } from './changed-arguments.ts'
 
 class Bankrupt extends RangeError {
   readonly debt: number
@@ -120,6 +121,8 @@ deepEqual(list, [19, 1, 2])
 const large = new Float64Array(20_000)
 const sent = numbers(6).map((n) => same(large.fill(n >> 1)) as Promise<Float64Array>)
 for (const [n, array] of (await Promise.all(sent)).entries()) ok(array.every((element) => element === n >> 1))
+await checkChangedArguments(same)
+deepEqual(await grow.run([list], { copyArguments: false }), [19, 1, 2, -1])
 
 // Results as they come, with an end that is early
 const seen = new Map<number, unknown>()
@@ -191,6 +194,7 @@ throws(() => add.map([1], { chunkSize: 0 }), /chunkSize is 0; legal: a whole num
 throws(() => add.map([1], { chunkSize: '5' as never }), /chunkSize is '5'; legal: a whole number from 1 on/)
 throws(() => add.map([1], { chunksize: 3 } as never), /unknown option chunksize; legal: chunkSize, /)
 await rejects(pool(tasks, { retry: 3 } as never), /unknown option retry; legal: retries/)
+await rejects(pool(tasks, { copyArguments: 0 as never }), /copyArguments is 0; legal: true or false/)
 throws(() => add.map(5 as never), /items of add is 5; legal: an array/)
 const forbidden: string = ['th', 'en'].join('')
 await rejects(pool({ a: 1 } as never), /tasks\.a is 1; legal/)

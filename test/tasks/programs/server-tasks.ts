@@ -11,6 +11,7 @@ const kept: Buffer[] = []
 export const pid = (): number => process.pid
 export const pidFor = (_item: number): number => process.pid
 export const same = <T>(value: T): T => value
+export const sameLater = (value: unknown): Promise<unknown> => pause(2, value)
 /** The first, a middle and the last value of each. */
 export const someOf = (one: Uint8Array, other: Uint8Array): readonly unknown[] =>
   [one, other].flatMap((array) => [array[0], array[array.length >> 1], array.at(-1)])

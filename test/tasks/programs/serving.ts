@@ -6,6 +6,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import { startPool, type PoolSettings, type StartedPool } from 'zmpi/pool'
+import { checkChangedArguments } from './changed-arguments.ts'
 
 type Pool = StartedPool<typeof import('./server-tasks.ts')>
 const module = new URL('../../../../test/tasks/programs/server-tasks.ts', import.meta.url)
@@ -108,6 +109,28 @@ const rules: Record<string, () => Promise<void>> = {
       else calls.push(someOf(array, other).then((found) => deepEqual(found, [one, one, one, two, two, two])))
       if (call % 50 === 49) await Promise.all(calls)
     }
+  },
+
+  async 'gives each call the objects that it was called with, however many they are'() {
+    for (const retries of [0, 1]) {
+      await using pool = await start({ ranks: 1, retries })
+      const pid = await pool.tasks.pid()
+      await checkChangedArguments((value) => {
+        // The rank stands still while the program calls, so most calls find the queue full.
+        process.kill(pid, 'SIGSTOP')
+        setImmediate(() => process.kill(pid, 'SIGCONT'))
+        return pool.tasks.sameLater(value)
+      })
+    }
+  },
+
+  async 'needs no memory for the arguments of waiting calls if it need not copy them'() {
+    await using pool = await start({ ranks: 2, copyArguments: false })
+    const arrays = Array.from({ length: 100 }, (_, n) => new Uint8Array(1_000_000).fill(n))
+    const before = process.memoryUsage().arrayBuffers
+    const calls = arrays.map((array) => pool.tasks.someOf(array, array))
+    ok(process.memoryUsage().arrayBuffers - before < 10_000_000)
+    for (const [n, found] of (await Promise.all(calls)).entries()) deepEqual(found, [n, n, n, n, n, n])
   },
 
   async 'runs each call once, and none behind a long one while a rank is free'() {

@@ -344,6 +344,42 @@ describe('the dealer of a pool', () => {
       expect(worker.runAll()).to.deep.equal([{ n: 1 }])
     })
 
+    it('leaves uncopied arguments alone until their call is next', () => {
+      const { task } = tasksOf(dealer, { copyArguments: false })
+      const worker = taker(0)
+      const read = new Set<number>()
+      const argumentOf = (n: number) => ({
+        get n() {
+          read.add(n)
+          return n
+        },
+      })
+      for (let n = 0; n < 10; n++) void task(argumentOf(n))
+      void task.run([argumentOf(10)], { copyArguments: true })
+      expect([...read]).to.deep.equal([0, 1, 10])
+      expect(worker.runAll()).to.deep.equal(Array.from({ length: 11 }, (_, n) => ({ n })))
+    })
+
+    it('lets the event loop go on between uncopied arguments that take long to encode', async () => {
+      const { task } = tasksOf(dealer, { copyArguments: false })
+      const [near, far] = [taker(0), new FakeWorker(dealer, 'on another host')]
+      let encoded = 0
+      const slow = {
+        get n() {
+          Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 11)
+          return encoded++
+        },
+      }
+      const calls = [0, 1, 2].map(() => task(slow))
+      for (const turn of [1, 2, 3]) {
+        expect(encoded).to.equal(turn)
+        near.runAll()
+        if (far.oldest !== undefined) far.answer()
+        await setImmediate()
+      }
+      expect(await Promise.all(calls)).to.deep.equal([{ n: 0 }, { n: 1 }, { n: 2 }])
+    })
+
     it('spreads a few calls evenly over workers with several places', async () => {
       const { task } = tasksOf(dealer)
       const workers = [taker(0, 10), taker(1, 10)]
