@@ -7,8 +7,9 @@ import type { Socket } from 'node:net'
 import { join } from 'node:path'
 import { descriptorOf } from '../node-internals.ts'
 import { LARGE, type Enclosure, type StateRequest } from '../protocol/control.ts'
+import type { FileOffer } from '../transport/shared-memory/memory-file.ts'
 import type { ShareRequest } from './pool-state.ts'
-import type { RoomFile } from './rooms.ts'
+import { RoomFile } from './rooms.ts'
 import { codec, encodeRecord, HEAD_BYTES as RECORD_HEAD, type Encoded } from './values.ts'
 
 /** The topics of messages. In brackets: its number, and its value. The first seven belong to a piece, whose id they have. */
@@ -72,6 +73,8 @@ export function writeTo(socket: Socket, bytes: Buffer, length = bytes.length): b
 const HEAD_BYTES = 40
 /** The first word of the file's table holds the state of the latest piece. */
 const [SENT, BEGUN, WITHDRAWN] = [0, 1, 2]
+/** This word of the table is 1 when the pool has opened the file, too. It may fail to, for example if it has no free descriptor. */
+const IS_OPEN = 1
 
 /** The next message overwrites the bytes. */
 export type WriteBytes = (bytes: Buffer, length: number) => void
@@ -80,8 +83,8 @@ type OnMessage = (kind: number, id: number, number: number, value: () => unknown
 export class PoolConnection {
   readonly #write: WriteBytes
   readonly #onMessage: OnMessage
-  /** The file, as soon as both have it open. If it has no free room, a value goes through the stream. */
-  file: RoomFile | undefined
+  /** A value goes through the stream if the file has no free room, or if only this side has it open. */
+  #file: RoomFile | undefined
   readonly #bytes = Buffer.allocUnsafeSlow(LARGE)
   /** The part of an unfinished message that is here, and how much of it is needed to go on. */
   #chunks: Buffer[] = []
@@ -91,6 +94,17 @@ export class PoolConnection {
   constructor(write: WriteBytes, onMessage: OnMessage) {
     this.#write = write
     this.#onMessage = onMessage
+  }
+
+  /** The rank makes the file. Returns what the pool needs to open it. */
+  createFile(): FileOffer | undefined {
+    this.#file = RoomFile.create()
+    return this.#file?.offer
+  }
+
+  openFile(offer: FileOffer): void {
+    this.#file = RoomFile.open(offer)
+    if (this.#file !== undefined) this.#file.table.words[IS_OPEN] = 1
   }
 
   /** The rank is about to begin the latest piece. Returns false if the pool has withdrawn it. */
@@ -104,7 +118,7 @@ export class PoolConnection {
   }
 
   #mark(state: number): number | undefined {
-    return this.file && Atomics.exchange(this.file.table.words, 0, state)
+    return this.#file && Atomics.exchange(this.#file.table.words, 0, state)
   }
 
   /** Throws when a message cannot carry the value. */
@@ -114,7 +128,8 @@ export class PoolConnection {
 
   sendRecord(kind: number, id: number, number: number, record: Encoded): void {
     const { type, length, pieces } = record
-    const room = length >= LARGE && kind <= Topic.last ? this.file?.store(record) : undefined
+    const isForFile = length >= LARGE && kind <= Topic.last && this.#file?.table.words[IS_OPEN] === 1
+    const room = isForFile ? this.#file?.store(record) : undefined
     if (kind <= Topic.items) this.#mark(SENT)
     const size = room === undefined ? length - RECORD_HEAD : 0
     const bytes = HEAD_BYTES + size > LARGE ? Buffer.allocUnsafeSlow(HEAD_BYTES + size) : this.#bytes
@@ -155,8 +170,8 @@ export class PoolConnection {
   }
 
   close(): void {
-    this.file?.close()
-    this.file = undefined
+    this.#file?.close()
+    this.#file = undefined
   }
 
   #keep(bytes: Buffer, from: number, to: number): void {
@@ -165,7 +180,7 @@ export class PoolConnection {
   }
 
   #load(room: number): unknown {
-    const file = this.file as RoomFile
+    const file = this.#file as RoomFile
     const value = file.load(room)
     file.discard(room)
     file.free(room)

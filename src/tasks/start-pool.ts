@@ -280,7 +280,7 @@ class RankProcess implements Worker {
         // It comes too late: another attempt has taken its place.
         if (this.isEnded) return
         const { tasks, file: offer, hasQueue } = value as Loaded
-        this.connection.file = offer && RoomFile.open(offer)
+        if (offer !== undefined) this.connection.openFile(offer)
         if (hasQueue && this.#pool.sharesQueue(tasks)) this.taker = this.#rank
         this.tasks = tasks
         return this.#resolve(tasks)

@@ -205,7 +205,7 @@ const isNear = await new Promise<boolean>((resolve) => {
 })
 const stream = isNear ? overSocket() : overControl()
 const connection = new PoolConnection(stream.write, onMessage)
-connection.file = isNear ? RoomFile.create() : undefined
+const file = isNear ? connection.createFile() : undefined
 const queue = isNear && settings.queue !== undefined ? RoomFile.open(settings.queue) : undefined
 // Else the system would have to clear memory for each large argument.
 if (isNear && typeof native === 'object') native.keepFreedMemory()
@@ -219,7 +219,7 @@ const names = Object.keys(tasks)
 session.serve()
 connection.send(Topic.loaded, 0, 0, {
   tasks: names,
-  file: connection.file?.offer,
+  file,
   hasQueue: queue !== undefined,
 } satisfies Loaded)
 
