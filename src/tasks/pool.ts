@@ -5,7 +5,10 @@
  * work. The other ranks serve: each runs the pieces that it gets, one after the other. With one rank, rank 0 does both, by
  * messages to itself, so that a program behaves alike on any number of ranks.
  */
+import { availableParallelism } from 'node:os'
+import { relative } from 'node:path'
 import { allowFailure, ANY_SOURCE, finalize, MpiError, PROC_NULL, world, type Communicator } from '../index.ts'
+import { quoteForShell } from '../text.ts'
 import { Dealer } from './dealer.ts'
 import { checkSettings, createRemotes, POOL_OPTIONS, type PoolOptions, type Remotes } from './remotes.ts'
 import { perform, type Tasks } from './server.ts'
@@ -29,9 +32,13 @@ const ORDER = { tag: 1 }
 const REPLY = { tag: 2 }
 /** Milliseconds for which rank 0 waits for a reply before it looks whether anybody needs that. */
 const PATIENCE = 500
+/** Milliseconds for which the only rank runs tasks before a terminal shows how to use all cores. */
+const ADVICE_TIME = 2000
 
 /** Why this rank can start no other pool now. */
 let refusal: string | undefined
+/** Milliseconds for which the only rank has run tasks while others waited. */
+let timeAlone = 0
 
 /**
  * Every rank calls it with the same tasks. Rank 0 gets them as remote functions and goes on. The other ranks run them and end
@@ -143,6 +150,7 @@ function workerOn(ranks: Communicator, rank: number, dealer: Dealer, tasks: Task
       try {
         const reply = await ranks.receive<Reply>(rank, options)
         dealer.replied(worker, id, reply)
+        if (ranks.size === 1 && dealer.isBusy) adviseOnCores(reply.time)
         if (reply.isLast) return
       } catch (error) {
         if (!(error instanceof MpiError)) throw error
@@ -170,6 +178,18 @@ function workerOn(ranks: Communicator, rank: number, dealer: Dealer, tasks: Task
     },
   }
   return worker
+}
+
+/** Plain `node` starts one rank. That rank cannot start more, because each of them would run the program from its beginning. */
+function adviseOnCores(time: number): void {
+  const wasEarly = timeAlone < ADVICE_TIME
+  timeAlone += time
+  if (!wasEarly || timeAlone < ADVICE_TIME || !process.stderr.isTTY) return
+  const cores = availableParallelism()
+  if (cores === 1) return
+  const [, program = 'PROGRAM', ...words] = process.argv
+  const command = `npx zmpirun -n ${cores + 1} --oversubscribe ${[relative('.', program), ...words].map(quoteForShell).join(' ')}`
+  process.stderr.write(`zmpi: this pool has one rank, so it uses 1 of ${cores} cores; to use all, run: ${command}\n`)
 }
 
 function checkTasks(tasks: unknown): asserts tasks is Tasks {

@@ -1,4 +1,7 @@
+import { execFile } from 'node:child_process'
+import { availableParallelism } from 'node:os'
 import { fileURLToPath } from 'node:url'
+import { promisify } from 'node:util'
 import { expect } from 'chai'
 import { zmpirun } from '../support/zmpirun.ts'
 
@@ -22,6 +25,20 @@ describe('a pool', function () {
       expect(code).to.equal(1)
       expect(stderr).to.include('a task has called the remote function fib')
     })
+
+  it('tells a terminal once how to use all cores under plain node, and tells no pipe @more', async () => {
+    const cwd = fileURLToPath(new URL('programs', import.meta.url))
+    const options = { cwd, env: { ...process.env, NODE: process.execPath, SHELL: '/bin/sh' } }
+    const [terminal, pipe] = await Promise.all([
+      promisify(execFile)('script', ['-qec', `"$NODE" runs-alone.js 'a b'`, '/dev/null'], options),
+      promisify(execFile)(process.execPath, ['runs-alone.js'], options),
+    ])
+    const cores = availableParallelism()
+    const command = `npx zmpirun -n ${cores + 1} --oversubscribe runs-alone.js 'a b'`
+    const advice = `zmpi: this pool has one rank, so it uses 1 of ${cores} cores; to use all, run: ${command}\r\n`
+    expect(terminal.stdout).to.equal(`${cores > 1 ? advice : ''}done\r\n`)
+    expect(pipe).to.deep.equal({ stdout: 'done\n', stderr: '' })
+  })
 
   it('tells ranks that meet after it how to do so @more', async () => {
     const { code, stderr } = await zmpirun(['-n', '2', program('barrier-after.ts')])
