@@ -11,6 +11,7 @@
  * If workers share a `CallQueue` with the dealer, the next calls wait there, and these workers take them themselves: see `Takers`.
  */
 import { MpiError } from '../errors.ts'
+import { setImmediate as inNextTurn } from '../transport/timers.ts'
 import type { CallQueue } from './call-queue.ts'
 import { Takers } from './takers.ts'
 import { nameValue, reviveThrown } from './thrown.ts'
@@ -261,13 +262,13 @@ export class Dealer {
     }
   }
 
-  /** No further call leaves its source before the next turn of the event loop. */
+  /** True if all further calls stay in their sources until the next turn of the event loop. */
   get #isPausing(): boolean {
     return this.#fillTime > FILL_TIME
   }
 
   #countFill(time: number): void {
-    if (this.#fillTime === 0) setImmediate(this.#beginTurn)
+    if (this.#fillTime === 0) inNextTurn(this.#beginTurn)
     this.#fillTime += time
   }
 

@@ -37,7 +37,7 @@ const ADVICE_TIME = 2000
 
 /** Why this rank can start no other pool now. */
 let refusal: string | undefined
-/** Milliseconds for which the only rank has run tasks while others waited. */
+/** Milliseconds for which the only rank has run tasks while further tasks waited. */
 let timeAlone = 0
 
 /**
@@ -180,7 +180,7 @@ function workerOn(ranks: Communicator, rank: number, dealer: Dealer, tasks: Task
   return worker
 }
 
-/** Plain `node` starts one rank. That rank cannot start more, because each of them would run the program from its beginning. */
+/** Plain `node` starts one rank. The pool starts no further ones, because each would repeat what the program has done so far. */
 function adviseOnCores(time: number): void {
   const wasEarly = timeAlone < ADVICE_TIME
   timeAlone += time

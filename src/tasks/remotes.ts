@@ -184,12 +184,13 @@ class CallSource implements Source {
   }
 }
 
-/** The program may change its arguments while the call waits, or before it is sent again. */
+/** Gives the call a copy of its arguments. The program may change its own while the call waits, or before it is sent again. */
 function keepArguments(call: Work, values: readonly unknown[], fail: (error: unknown) => void): void {
   if (call.isUncopied) return
   try {
     const copy = copyOfFew(values)
     if (copy === undefined) call.encoded = packItem(values)
+    // An encoded call keeps none of the program's objects alive.
     call.items = [copy ?? []]
   } catch (error) {
     fail(nameValue(error, `${call.source.task}: arguments`, [values]))
