@@ -118,3 +118,18 @@ export function readOr<T>(otherwise: T, read: () => T): T {
     return otherwise
   }
 }
+
+const ignore = (): void => {}
+
+/** Writes to a stream of the program. If that fails, only `done` gets the error. Even `console.error` would end the process. */
+export function tryWrite(
+  stream: NodeJS.WritableStream,
+  text: string | Uint8Array,
+  done: (error?: Error) => void = ignore,
+): void {
+  stream.write(text, (error) => {
+    // The stream emits the error next.
+    if (error && !stream.listeners('error').includes(ignore)) stream.once('error', ignore)
+    done(error ?? undefined)
+  })
+}

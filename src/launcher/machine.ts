@@ -4,7 +4,7 @@
  * A job that the limits do not allow is refused with the number that it needs, before anything of it runs.
  */
 import { readdirSync } from 'node:fs'
-import { availableParallelism, hostname, networkInterfaces, userInfo } from 'node:os'
+import { availableParallelism, constants, hostname, networkInterfaces, userInfo } from 'node:os'
 import { join } from 'node:path'
 import { readOr } from '../errors.ts'
 import { mergeHosts, type HostEntry } from './hosts.ts'
@@ -30,10 +30,22 @@ export function thisMachine(): Machine {
     name: hostname(),
     // In a container, the user id may have no name.
     user: readOr('', () => userInfo().username),
-    addresses: Object.values(networkInterfaces()).flatMap((list) => (list ?? []).map(({ address }) => address)),
+    addresses: ownAddresses(),
     parallelism,
     cores: allowedCores() ?? Array.from({ length: parallelism }, (_, core) => core),
     limits: readLimits(),
+  }
+}
+
+/** None if the system hides them, as systemd does from a service without AF_NETLINK. A job on one host needs none. */
+function ownAddresses(): string[] {
+  try {
+    return Object.values(networkInterfaces()).flatMap((list) => (list ?? []).map(({ address }) => address))
+  } catch (error) {
+    if (Math.abs((error as NodeJS.ErrnoException).errno ?? 0) !== constants.errno.EMFILE) return []
+    throw new UsageError(
+      'this process has no free descriptor to start ranks with: close files or sockets, or raise the limit (ulimit -n)',
+    )
   }
 }
 

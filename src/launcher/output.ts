@@ -7,8 +7,8 @@
  */
 import { closeSync, createWriteStream, existsSync, fstatSync, openSync, readdirSync, renameSync } from 'node:fs'
 import { join } from 'node:path'
-import { promises, type Readable, type Writable } from 'node:stream'
-import { readOr } from '../errors.ts'
+import { promises, Writable, type Readable } from 'node:stream'
+import { readOr, tryWrite } from '../errors.ts'
 import type { StreamName } from '../protocol/agents.ts'
 import { LAST_WORDS_MARKER } from '../protocol/environment.ts'
 import { makeDirectory } from '../directories.ts'
@@ -267,6 +267,19 @@ export function processTargets(): OutputTargets {
   const [out, error] = [1, 2].map((descriptor) => readOr(undefined, () => fstatSync(descriptor)))
   const shared = out !== undefined && out.dev === error?.dev && out.ino === error.ino && out.rdev === error.rdev
   return { stdout: process.stdout, stderr: process.stderr, shared }
+}
+
+/** The same targets, but a write that fails loses only its own bytes. A full disk may get room again. */
+export function tolerantTargets(targets: OutputTargets, onLoss: (broken: BrokenOutput) => void): OutputTargets {
+  const tolerant = (where: StreamName): Writable =>
+    new Writable({
+      write: (bytes: Buffer, _encoding, done) =>
+        tryWrite(targets[where], bytes, (error) => {
+          if (error !== undefined) onLoss({ where, error })
+          done()
+        }),
+    })
+  return { stdout: tolerant('stdout'), stderr: tolerant('stderr'), shared: targets.shared }
 }
 
 export function outputStyle(

@@ -7,7 +7,7 @@ import { createServer, type Server, type Socket } from 'node:net'
 import * as path from 'node:path'
 import { fileURLToPath, pathToFileURL } from 'node:url'
 import { isDeepStrictEqual } from 'node:util'
-import { MpiError } from '../errors.ts'
+import { MpiError, tryWrite } from '../errors.ts'
 import type { LaunchSettings } from '../launcher/index.ts'
 import type { Enclosure } from '../protocol/control.ts'
 import type { FileOffer } from '../transport/shared-memory/memory-file.ts'
@@ -51,6 +51,9 @@ const [SHORTEST, LONGEST] = [100, 25_000]
 const [LOADING, PATIENCE] = [25_000, 4]
 /** Milliseconds in which a rank ends by itself. Then it gets a signal. */
 const GRACE = 250
+/** Service managers signal all processes of a service, unless they are told otherwise. */
+const STOPPED =
+  ' while the pool finished its calls; send that signal to this program alone (systemd: KillMode=mixed, pm2: --no-treekill)'
 
 /**
  * Starts ranks that run the exports of a module, from any program of Node. A rank that dies is replaced. The pool does not keep
@@ -339,6 +342,7 @@ class RankPool {
   #launched = 0
   /** Milliseconds that the first ranks took to start. */
   #startTime = 0
+  #isFinishing = false
   #closed: Promise<void> | undefined
   readonly #atEnd = (): void => void this.close()
 
@@ -457,7 +461,8 @@ class RankPool {
     if (lost.tasks === undefined) return lost.reject(endOf(`${lost.name} ${how} while it loaded ${this.file}`))
     this.dealer.died(lost, how, hasBegun)
     lost.connection.close()
-    if (!lost.isEnded) this.#say(`${lost.name} ${how}; another rank takes its place`)
+    const isStopped = this.#isFinishing && /SIGTERM|SIGINT/.test(how)
+    if (!lost.isEnded) this.#say(`${lost.name} ${how}${isStopped ? STOPPED : '; another rank takes its place'}`)
     await replace(
       async () => void (await this.#launch(rank, host)),
       () => this.#closed !== undefined,
@@ -466,7 +471,7 @@ class RankPool {
   }
 
   readonly #say = (text: string): void => {
-    if (this.#settings.output !== 'capture') process.stderr.write(`zmpi: ${text}\n`)
+    if (this.#settings.output !== 'capture') tryWrite(process.stderr, `zmpi: ${text}\n`)
   }
 
   #settingsFor(number: number, replaced: number | undefined, host: string | undefined): LaunchSettings {
@@ -514,6 +519,7 @@ class RankPool {
   async close(isFinishing = false): Promise<void> {
     if (this.#closed === undefined) {
       this.dealer.refuse(new MpiError('ERR_ABORTED', 'the pool was closed'), !isFinishing)
+      this.#isFinishing = isFinishing
       if (isFinishing) await this.dealer.until(() => !this.dealer.isNeeded)
     }
     this.#closed ??= this.#end()

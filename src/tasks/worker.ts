@@ -181,7 +181,8 @@ async function load(): Promise<Tasks> {
   const names = (await import(process.argv[2] ?? '')) as Record<string, unknown>
   // Of what a CommonJS module exports, Node finds only some names.
   const exported = Object.entries({ ...(names['default'] as object), ...names })
-  const used = Math.ceil(megabytes())
+  // Without /proc, Node cannot measure it.
+  const used = memoryPerRank < Infinity ? Math.ceil(megabytes()) : 0
   if (used > memoryPerRank)
     throw new RangeError(`an idle rank uses ${used} MiB; memoryPerRank is ${memoryPerRank}, let it be more`)
   return Object.fromEntries(exported.filter(([, value]) => typeof value === 'function')) as Tasks

@@ -1,4 +1,4 @@
-import { spawn } from 'node:child_process'
+import { execFile, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -6,6 +6,7 @@ import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { setTimeout as pause } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
+import { promisify } from 'node:util'
 import { expect } from 'chai'
 
 const program = (name: string): string => fileURLToPath(new URL(`programs/${name}`, import.meta.url))
@@ -76,6 +77,7 @@ describe('a pool that a program starts', function () {
     'tries again when the module did not load @more',
     'ends at once, or when all is done @more',
     'runs the functions of a program in the context of its call @more',
+    'starts where the system hides its addresses and its memory @more',
     'does not run ahead of a slow loop @more',
     'keeps one state for all ranks, whoever dies @more',
   ])
@@ -83,6 +85,32 @@ describe('a pool that a program starts', function () {
       const { ended, stdout, stderr } = start(rule.replace(' @more', ''), 'serving.js')
       expect([await ended, await stdout], (await stderr).slice(-2000)).to.deep.equal([0, 'done\n'])
     })
+
+  /** Runs a command of the shell, in which "$@" starts the program. */
+  async function inShell(command: string, file: string, how: string) {
+    const env = { ...process.env, TMPDIR: directory, XDG_RUNTIME_DIR: undefined, LOG: join(directory, 'log') }
+    const words = ['-o', 'pipefail', '-c', command, 'bash', process.execPath, program(file), how]
+    return promisify(execFile)('bash', words, { env, maxBuffer: 2 ** 25 })
+  }
+
+  it('says so if the program has no free descriptor @more', async () => {
+    const { stdout } = await inShell('ulimit -n 256; "$@"', 'serving.js', 'says so if the program has no free')
+    expect(stdout).to.equal('done\n')
+  })
+
+  it('names the cure if a signal for the program also ends its ranks @more', async () => {
+    const { stderr } = await inShell('"$@"', 'serving.js', 'names the cure')
+    expect(stderr).to.match(/^zmpi: rank \d was killed by SIGTERM while the pool finished its calls; .*KillMode=mixed/m)
+  })
+
+  it('goes on while the disk of its log is full, warns once, and writes again afterwards @more', async () => {
+    const { stdout, stderr } = await inShell('"$@" > /dev/full && tr -d . < "$LOG" && rm "$LOG"', 'logs.js', 'full')
+    expect(stdout).to.include('there is room again\n')
+    expect(stderr.match(/warning: cannot write to stdout: ENOSPC.*; the ranks go on/g)).to.have.length(1)
+  })
+
+  for (const target of ['2>&1 | true', '> /dev/null 2> /dev/full'])
+    it(`goes on if its output breaks: ${target} @more`, () => inShell(`"$@" ${target}`, 'logs.js', ''))
 
   it('names a module that is not there or has no tasks, and finds the tasks of one in CommonJS @more', async () => {
     const { ended, stdout, stderr } = start('mistakes')

@@ -52,6 +52,10 @@ export async function exitAfterwards(): Promise<void> {
   await pause(20)
   setImmediate(exit)
 }
+export function print(text: string): void {
+  console.log(text)
+  console.error(text)
+}
 export const touch = (file: string): void => writeFileSync(file, '')
 
 const ids = await counter(5)

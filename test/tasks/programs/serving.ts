@@ -1,8 +1,9 @@
 // What a server relies on: limits, ranks that are replaced, state, an orderly end.
-import { deepEqual, equal, ok, rejects } from 'node:assert/strict'
+import { deepEqual, equal, ok, rejects, throws } from 'node:assert/strict'
 import { AsyncLocalStorage } from 'node:async_hooks'
-import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { closeSync, existsSync, openSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { syncBuiltinESMExports } from 'node:module'
+import os, { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import { startPool, type PoolSettings, type StartedPool } from 'zmpi/pool'
@@ -293,6 +294,47 @@ const rules: Record<string, () => Promise<void>> = {
         Array.from({ length: ranks }, (_, rank) => `${rank} of ${ranks}`),
       )
     }
+  },
+
+  // Node throws these errors if systemd forbids netlink, and if there is no /proc.
+  async 'starts where the system hides its addresses and its memory'() {
+    os.networkInterfaces = () => {
+      throw Object.assign(new Error('uv_interface_addresses'), { errno: 97 })
+    }
+    syncBuiltinESMExports()
+    const hiding = 'process.memoryUsage.rss=()=>{throw(Error())}'
+    await using pool = await start({
+      ranks: 2,
+      environment: { NODE_OPTIONS: `--import=data:text/javascript,${hiding}` },
+    })
+    equal(await pool.tasks.same(1), 1)
+  },
+
+  async 'says so if the program has no free descriptor'() {
+    await (await start({ ranks: 1 })).close()
+    const descriptors: number[] = []
+    throws(
+      () => {
+        for (;;) descriptors.push(openSync('/dev/null', 'r'))
+      },
+      { code: 'EMFILE' },
+    )
+    await rejects(start({ ranks: 1 }), { code: 'ERR_LAUNCH', message: /no free descriptor .* \(ulimit -n\)$/ })
+    for (const descriptor of descriptors) closeSync(descriptor)
+  },
+
+  async 'names the cure if a signal for the program also ends its ranks'() {
+    await using pool = await start({ ranks: 2, output: 'inherit' })
+    const { hang, waitFor, pid } = pool.tasks
+    const pids = new Set<number>()
+    while (pids.size < 2) for (const one of await Promise.all([pid(), pid(), pid()])) pids.add(one)
+    const file = join(tmpdir(), 'has-begun')
+    const lost = rejects(hang(file), { code: 'ERR_RANK_FAILED' })
+    await waitFor(file)
+    rmSync(file)
+    const closed = pool.close({ finish: true })
+    for (const one of pids) process.kill(one, 'SIGTERM')
+    await Promise.all([lost, closed])
   },
 
   async 'does not run ahead of a slow loop'() {
