@@ -111,3 +111,74 @@ export function extendRequire(
     }
   }
 }
+
+interface RemoteValue {
+  readonly objectId?: string
+  readonly description?: string
+}
+type Properties = readonly { readonly name: string; readonly value?: RemoteValue }[]
+
+/**
+ * Looks into this process with Node's inspector, which takes some milliseconds. Returns the classes that the functions see, and the URLs
+ * of loaded modules that define a class of that name.
+ *
+ * An error from another rank must be an instance of the program's own class. Only `[[Scopes]]` leads to a class that is not exported.
+ * The inspector reaches values only from a global object, so that has one more symbol until this function returns.
+ */
+export function findClasses(
+  name: string,
+  near: readonly unknown[],
+): { readonly classes: unknown[]; readonly urls: string[] } {
+  const session = new (process.getBuiltinModule('node:inspector').Session)()
+  /** Within one thread, the answer comes before the call returns. */
+  const post = <T>(method: string, parameters: object = {}): Partial<T> => {
+    let answer = {}
+    session.post(method, parameters, (_error, result) => (answer = result ?? {}))
+    return answer
+  }
+  const propertiesOf = (value: RemoteValue | undefined) =>
+    post<{ result: Properties; internalProperties: Properties }>('Runtime.getProperties', {
+      objectId: value?.objectId ?? '',
+      ownProperties: true,
+    })
+  const key = Symbol.for('zmpi.inspected')
+  const inspected = `globalThis[Symbol.for('zmpi.inspected')]`
+  const classes: unknown[] = []
+  session.connect()
+  Reflect.defineProperty(globalThis, key, { value: { near, classes }, configurable: true })
+  try {
+    for (const index of near.keys()) {
+      const expression = `${inspected}.near[${index}]`
+      const { internalProperties = [] } = propertiesOf(
+        post<{ result: RemoteValue }>('Runtime.evaluate', { expression }).result,
+      )
+      const scopes = internalProperties.find((property) => property.name === '[[Scopes]]')?.value
+      for (const { value: scope } of propertiesOf(scopes).result ?? []) {
+        // All functions see it. It is large, and has no class of a module.
+        if (scope?.description === 'Global') continue
+        for (const { value } of propertiesOf(scope).result ?? [])
+          if (value?.description?.startsWith('class') === true)
+            post('Runtime.callFunctionOn', {
+              objectId: value.objectId,
+              functionDeclaration: `function () { ${inspected}.classes.push(this) }`,
+            })
+      }
+    }
+    if (classes.some((value) => (value as { readonly name: string }).name === name)) return { classes, urls: [] }
+    const scripts: { readonly scriptId: string; readonly url: string }[] = []
+    session.on('Debugger.scriptParsed', ({ params }) => scripts.push(params))
+    post('Debugger.enable')
+    const found = scripts.filter(({ scriptId, url }) => {
+      if (!url.startsWith('file:')) return false
+      const { result = [] } = post<{ result: unknown[] }>('Debugger.searchInContent', {
+        scriptId,
+        query: `class ${name}`,
+      })
+      return result.length > 0
+    })
+    return { classes, urls: found.map(({ url }) => url) }
+  } finally {
+    Reflect.deleteProperty(globalThis, key)
+    session.disconnect()
+  }
+}

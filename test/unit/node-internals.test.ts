@@ -3,7 +3,7 @@ import { expect } from 'chai'
 import { spawn } from 'node:child_process'
 import { writeSync } from 'node:fs'
 import type { Socket } from 'node:net'
-import { descriptorOf, isInspected, isTimed, valueOf } from '../../src/node-internals.ts'
+import { descriptorOf, findClasses, isInspected, isTimed, valueOf } from '../../src/node-internals.ts'
 
 describe('node-internals', () => {
   it('reads the value of a resolved promise at once', () => {
@@ -43,6 +43,14 @@ describe('node-internals', () => {
     const timed = AbortSignal.timeout(1e6)
     expect([isTimed(signal), isTimed(timed)]).to.deep.equal([false, true])
     expect([isTimed(AbortSignal.any([signal])), isTimed(AbortSignal.any([signal, timed]))]).to.include(true)
+  })
+
+  it('finds a class that a function sees, or else the module of that class, and leaves nothing behind', () => {
+    class Overdrawn extends Error {}
+    const keys = Reflect.ownKeys(globalThis)
+    expect(findClasses('Overdrawn', [() => new Overdrawn()]).classes).to.include(Overdrawn)
+    expect(findClasses('Overdrawn', []).urls).to.include(import.meta.url)
+    expect(Reflect.ownKeys(globalThis)).to.deep.equal(keys)
   })
 
   it('knows that no debugger is there', () => {
