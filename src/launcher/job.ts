@@ -25,6 +25,8 @@ export interface JobRequest {
   /** Milliseconds for which a rank may be stopped before it is reported. @default 10000 */
   readonly stoppedAfter?: number | undefined
   readonly onRecorded?: ((rank: number, batch: Batch) => void) | undefined
+  /** Tasks of a pool wait for ranks. Returns advice for the user, if there is any. */
+  readonly onBacklog?: (() => string | undefined) | undefined
   /** Answers requests of ranks. Those for counters, locks and queues go to the Keeper. */
   readonly onRequest?: RequestHandler
   /** A rank that may fail has done so. */
@@ -267,6 +269,10 @@ export class Job {
       case 'expendable':
         record.isExpendable = message.isExpendable
         return
+      case 'backlog': {
+        const advice = this.#request.onBacklog?.()
+        return advice === undefined ? undefined : this.#say(`note: ${advice}`)
+      }
       case 'cut':
         return this.#onCut(rank, message)
       case 'disagreement':

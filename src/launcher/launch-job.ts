@@ -44,7 +44,7 @@ export interface Servers extends Required<Pick<JobRequest, 'onRequest' | 'onLost
 
 export type ServedJob = Pick<Job, 'kill' | 'size'>
 
-export interface LaunchRequest extends Pick<JobRequest, 'onRecorded' | 'stoppedAfter'> {
+export interface LaunchRequest extends Pick<JobRequest, 'onRecorded' | 'onBacklog' | 'stoppedAfter'> {
   readonly options: LaunchOptions
   readonly plan: Plan
   readonly environment: NodeJS.ProcessEnv
@@ -136,8 +136,11 @@ async function runJob(request: LaunchRequest, runs: JobRuns, listen: Listen): Pr
       here === size
         ? createLocal.bind(undefined, undefined)
         : await prepareFleet(request, facts, { createLocal, reaper, log, warn })
-    const { stoppedAfter, onRecorded, servers } = request
-    job = new Job({ options, ranks, output, input, log, stoppedAfter, onRecorded, ...servers, runs }, createAgent)
+    const { stoppedAfter, onRecorded, onBacklog, servers } = request
+    job = new Job(
+      { options, ranks, output, input, log, stoppedAfter, onRecorded, onBacklog, ...servers, runs },
+      createAgent,
+    )
     servers?.onJob?.(job, directory)
     const result = await job.run()
     await reaper.killStragglers()

@@ -8,7 +8,7 @@ import { thisMachine } from './machine.ts'
 import { renderMap } from './mapping.ts'
 import { parseCommandLine, type LaunchOptions } from './options.ts'
 import { processTargets, wantsColour } from './output.ts'
-import { planJob } from './plan.ts'
+import { planJob, type Plan } from './plan.ts'
 import { UsageError } from './option-table.ts'
 import { trimCodeCache } from './spawn.ts'
 
@@ -46,7 +46,8 @@ async function run(argv: readonly string[]): Promise<number> {
   process.stderr.on('error', () => (isTextLost = true))
   for (const note of command.notes) process.stderr.write(`zmpirun: note: ${note}\n`)
   const { options } = command
-  const plan = planJob(options, thisMachine(), environment)
+  const machine = thisMachine()
+  const plan = planJob(options, machine, environment)
   const hosts = plan.origin === undefined ? '' : `hosts: ${plan.origin}\n`
   const map = options.displayMap || options.dryRun ? `${hosts}${renderMap(plan.placements, options)}` : ''
   if (options.dryRun) {
@@ -55,7 +56,15 @@ async function run(argv: readonly string[]): Promise<number> {
   }
   tell(map)
   const targets = processTargets()
-  const request = { options, plan, environment: withColour(environment, options), targets, input: 'own' as const }
+  const onBacklog = () => (process.stderr.isTTY ? adviceOnCores(plan, machine.parallelism) : undefined)
+  const request = {
+    options,
+    plan,
+    environment: withColour(environment, options),
+    targets,
+    input: 'own' as const,
+    onBacklog,
+  }
   const isWatched = options.stats || options.watch || options.trace !== undefined
   const insight = isWatched ? new (await import('./insight.ts')).Insight(request) : undefined
   const { exitCode } = await launchJob(
@@ -65,6 +74,16 @@ async function run(argv: readonly string[]): Promise<number> {
   tell(insight?.finish() ?? '')
   trimCodeCache(environment)
   return exitCode === 0 && isTextLost ? EXIT_TEXT_LOST : exitCode
+}
+
+/** From here on, one more rank gains less than 15 %. */
+const MANY_CORES = 8
+
+/** For a pool whose job has a rank for each core of this machine. A user who has asked for fewer ranks needs no advice. */
+function adviceOnCores({ placements, origin }: Plan, cores: number): string | undefined {
+  const isHere = origin === undefined && placements.every(({ host }) => host.isLocal && host.maxSlots === undefined)
+  if (!isHere || placements.length !== cores || cores >= MANY_CORES) return undefined
+  return `rank 0 of a pool runs no tasks, so they use ${cores - 1} of ${cores} cores; to use all, give -n ${cores + 1} --oversubscribe`
 }
 
 /** Ranks write to pipes, where programs leave their colours out. On a terminal they are told that it has colours. */

@@ -30,6 +30,8 @@ export type RankMessage =
   | ({ readonly type: 'exiting'; readonly code: number; readonly queued: number } & FinalAccount)
   /** Whether the job goes on should I fail. Then operations that wait for me fail, and nothing else. */
   | { readonly type: 'expendable'; readonly isExpendable: boolean }
+  /** Tasks of my pool have waited for the other ranks for seconds, while I only deal them out. */
+  | { readonly type: 'backlog' }
   /** End the whole job with this exit code. */
   | { readonly type: 'abort'; readonly code: number; readonly reason?: string }
   /** The ranks have called different collectives, of which no call has heard. */

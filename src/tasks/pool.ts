@@ -7,6 +7,7 @@
  */
 import { availableParallelism } from 'node:os'
 import { relative } from 'node:path'
+import { session } from '../bootstrap/world.ts'
 import { allowFailure, ANY_SOURCE, finalize, MpiError, PROC_NULL, world, type Communicator } from '../index.ts'
 import { quoteForShell } from '../text.ts'
 import { Dealer } from './dealer.ts'
@@ -32,13 +33,13 @@ const ORDER = { tag: 1 }
 const REPLY = { tag: 2 }
 /** Milliseconds for which rank 0 waits for a reply before it looks whether anybody needs that. */
 const PATIENCE = 500
-/** Milliseconds for which the only rank runs tasks before a terminal shows how to use all cores. */
+/** Milliseconds for which tasks wait for ranks before a terminal shows how to use all cores. */
 const ADVICE_TIME = 2000
 
 /** Why this rank can start no other pool now. */
 let refusal: string | undefined
-/** Milliseconds for which the only rank has run tasks while further tasks waited. */
-let timeAlone = 0
+/** Milliseconds for which the ranks have run tasks while further tasks waited. */
+let backlogTime = 0
 
 /**
  * Every rank calls it with the same tasks. Rank 0 gets them as remote functions and goes on. The other ranks run them and end
@@ -144,13 +145,14 @@ function workerOn(ranks: Communicator, rank: number, dealer: Dealer, tasks: Task
   let serving: Promise<unknown> | undefined
   /** False if the rank had ended before it got its piece. */
   let hasBegun = Promise.resolve(true)
+  let latestId = 0
   const receive = async (id: number, isLimited: boolean): Promise<void> => {
     // A receive keeps the program from ending. But what the rank runs may have been given up.
     for (const options = !isLimited || rank === 0 ? REPLY : { ...REPLY, timeout: PATIENCE }; ;)
       try {
         const reply = await ranks.receive<Reply>(rank, options)
         dealer.replied(worker, id, reply)
-        if (ranks.size === 1 && dealer.isBusy) adviseOnCores(reply.time)
+        if (!reply.isLast || latestId !== id) countBacklog(reply.time, ranks.size)
         if (reply.isLast) return
       } catch (error) {
         if (!(error instanceof MpiError)) throw error
@@ -166,6 +168,7 @@ function workerOn(ranks: Communicator, rank: number, dealer: Dealer, tasks: Task
     isCaller: rank === 0,
     places: 1,
     send(id, piece, isLimited) {
+      latestId = id
       if (rank === 0) serving ??= serve(ranks, tasks)
       hasBegun = ranks.send(piece, rank, ORDER).then(
         () => true,
@@ -180,15 +183,24 @@ function workerOn(ranks: Communicator, rank: number, dealer: Dealer, tasks: Task
   return worker
 }
 
+/** Counts the time of tasks behind which further tasks have waited. After some seconds, more ranks are worth a line. */
+function countBacklog(time: number, size: number): void {
+  if (backlogTime >= ADVICE_TIME) return
+  backlogTime += time / Math.max(1, size - 1)
+  if (backlogTime < ADVICE_TIME) return
+  // Only zmpirun knows the hosts, and whether it has a terminal.
+  if (size > 1) session.say({ type: 'backlog' }, false)
+  else if (process.stderr.isTTY) adviseOnCores()
+}
+
 /** Plain `node` starts one rank. The pool starts no further ones, because each would repeat what the program has done so far. */
-function adviseOnCores(time: number): void {
-  const wasEarly = timeAlone < ADVICE_TIME
-  timeAlone += time
-  if (!wasEarly || timeAlone < ADVICE_TIME || !process.stderr.isTTY) return
+function adviseOnCores(): void {
   const cores = availableParallelism()
   if (cores === 1) return
-  const [, program = 'PROGRAM', ...words] = process.argv
-  const command = `npx zmpirun -n ${cores + 1} --oversubscribe ${[relative('.', program), ...words].map(quoteForShell).join(' ')}`
+  const [, program = 'PROGRAM', ...values] = process.argv
+  const node = process.execArgv.length === 0 ? [] : ['node', ...process.execArgv]
+  const words = [...node, relative('.', program), ...values].map(quoteForShell)
+  const command = `npx zmpirun -n ${cores + 1} --oversubscribe ${words.join(' ')}`
   process.stderr.write(`zmpi: this pool has one rank, so it uses 1 of ${cores} cores; to use all, run: ${command}\n`)
 }
 

@@ -3,6 +3,7 @@ import { availableParallelism } from 'node:os'
 import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
 import { expect } from 'chai'
+import { thisMachine } from '../../src/launcher/machine.ts'
 import { zmpirun } from '../support/zmpirun.ts'
 
 const program = (name: string): string =>
@@ -26,18 +27,38 @@ describe('a pool', function () {
       expect(stderr).to.include('a task has called the remote function fib')
     })
 
-  it('tells a terminal once how to use all cores under plain node, and tells no pipe @more', async () => {
-    const cwd = fileURLToPath(new URL('programs', import.meta.url))
-    const options = { cwd, env: { ...process.env, NODE: process.execPath, SHELL: '/bin/sh' } }
-    const [terminal, pipe] = await Promise.all([
-      promisify(execFile)('script', ['-qec', `"$NODE" runs-alone.js 'a b'`, '/dev/null'], options),
-      promisify(execFile)(process.execPath, ['runs-alone.js'], options),
-    ])
-    const cores = availableParallelism()
-    const command = `npx zmpirun -n ${cores + 1} --oversubscribe runs-alone.js 'a b'`
-    const advice = `zmpi: this pool has one rank, so it uses 1 of ${cores} cores; to use all, run: ${command}\r\n`
-    expect(terminal.stdout).to.equal(`${cores > 1 ? advice : ''}done\r\n`)
-    expect(pipe).to.deep.equal({ stdout: 'done\n', stderr: '' })
+  describe('advice on cores @more', () => {
+    const launcher = fileURLToPath(new URL('../../../bin/zmpirun.js', import.meta.url))
+    const env = { ...process.env, NODE: process.execPath, LAUNCHER: launcher, SHELL: '/bin/sh', NO_COLOR: '1' }
+    /** What a terminal shows of a command. */
+    async function shown(command: string): Promise<string> {
+      const cwd = fileURLToPath(new URL('programs', import.meta.url))
+      const { stdout } = await promisify(execFile)('script', ['-qec', command, '/dev/null'], { cwd, env })
+      return stdout.replaceAll('\r', '')
+    }
+
+    it("comes once under plain node, with Node's own options, and not into a pipe", async () => {
+      const cores = availableParallelism()
+      const commands = [`long-map.js 'a b'`, '--no-warnings long-map.js', 'long-map.js 2>&1 | cat']
+      const advice = (words: string): string =>
+        cores === 1
+          ? ''
+          : `zmpi: this pool has one rank, so it uses 1 of ${cores} cores; to use all, run: npx zmpirun -n ${cores + 1} --oversubscribe ${words}\n`
+      expect(await Promise.all(commands.map((words) => shown(`"$NODE" ${words}`)))).to.deep.equal([
+        `${advice(`long-map.js 'a b'`)}done\n`,
+        `${advice('node --no-warnings long-map.js')}done\n`,
+        'done\n',
+      ])
+    })
+
+    it('comes once under zmpirun, unless it was followed, no task waits, or it would go into a pipe', async () => {
+      const cores = thisMachine().parallelism
+      const better = `-n ${cores + 1} --oversubscribe`
+      const commands = ['long-map.js', `${better} long-map.js`, 'long-map.js one-by-one', 'long-map.js 2>&1 | cat']
+      const texts = await Promise.all(commands.map((words) => shown(`"$NODE" "$LAUNCHER" --no-label ${words}`)))
+      const advice = `zmpirun: note: rank 0 of a pool runs no tasks, so they use ${cores - 1} of ${cores} cores; to use all, give ${better}\n`
+      expect(texts).to.deep.equal([`${cores > 1 && cores < 8 ? advice : ''}done\n`, 'done\n', 'done\n', 'done\n'])
+    })
   })
 
   it('tells ranks that meet after it how to do so @more', async () => {
