@@ -175,12 +175,13 @@ export class Job {
     this.#failure.declare({ kind: 'interrupted', signal: 'SIGTERM' })
   }
 
-  kill(rank: number): void {
+  /** @param mostGrace seconds from SIGTERM to SIGKILL, if the job has more */
+  kill(rank: number, mostGrace = Infinity): void {
     const send = (signal: NodeJS.Signals): void => {
       if (this.#record(rank).isRunning) this.#agent.tell(rank, [{ type: 'signal', signal }])
     }
     send('SIGTERM')
-    setTimeout(send, this.#failure.killGrace * 1000, 'SIGKILL').unref()
+    setTimeout(send, Math.min(this.#failure.killGrace, mostGrace) * 1000, 'SIGKILL').unref()
   }
 
   forward(signal: NodeJS.Signals): void {

@@ -480,9 +480,9 @@ export class Dealer {
     ask()
   }
 
-  #end({ worker }: WorkerState, how: string): void {
+  #end({ worker, overdue }: WorkerState, how: string): void {
     this.died(worker, how)
-    worker.end?.()
+    worker.end?.(overdue > 0)
   }
 
   /** @param hasBegun false if it is known that it had not begun the work that was sent last */

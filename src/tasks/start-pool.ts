@@ -51,6 +51,8 @@ const [SHORTEST, LONGEST] = [100, 25_000]
 const [LOADING, PATIENCE] = [25_000, 4]
 /** Milliseconds in which a rank ends by itself. Then it gets a signal. */
 const GRACE = 250
+/** Seconds from SIGTERM to SIGKILL after a task was given up. Many libraries listen to SIGTERM, but no listener runs while a task computes. */
+const STUCK_GRACE = 1
 /** Service managers signal all processes of a service, unless they are told otherwise. */
 const STOPPED =
   ' while the pool finished its calls; send that signal to this program alone (systemd: KillMode=mixed, pm2: --no-treekill)'
@@ -163,7 +165,7 @@ class RankProcess implements Worker {
   /** It will never be ready. */
   reject: (error: unknown) => void = () => {}
   readonly #pool: RankPool
-  readonly #kill: () => void
+  readonly #kill: (mostGrace: number) => void
   readonly connection: PoolConnection
   readonly #rank: number
   taker: number | undefined
@@ -182,7 +184,7 @@ class RankProcess implements Worker {
   isEnded = false
 
   /** @param address where it connects, if it is on this host */
-  constructor(pool: RankPool, rank: number, address: string, kill: () => void) {
+  constructor(pool: RankPool, rank: number, address: string, kill: (mostGrace: number) => void) {
     this.name = `rank ${rank}`
     this.places = pool.limits.concurrency
     this.#rank = rank
@@ -234,11 +236,11 @@ class RankProcess implements Worker {
   }
 
   /** It ends by itself, unless it computes. */
-  end(): void {
+  end(isStuck = false): void {
     if (this.isEnded) return
     this.isEnded = true
     this.#tell(Topic.end)
-    setTimeout(this.#kill, GRACE).unref()
+    setTimeout(this.#kill, GRACE, isStuck ? STUCK_GRACE : Infinity).unref()
   }
 
   #tell(kind: number, id = 0, number = 0): void {
@@ -405,7 +407,7 @@ class RankPool {
           if (replaced === undefined) this.#size = started.size
           for (let index = 0; index < started.size; index++) {
             const socket = socketPath(directory, rankOf(index))
-            ranks.push(new RankProcess(this, rankOf(index), socket, () => started.kill(index)))
+            ranks.push(new RankProcess(this, rankOf(index), socket, (grace) => started.kill(index, grace)))
           }
           resolve(Promise.all(ranks.map((rank) => this.#whenReady(rank))).then(([names = []]) => names))
         },

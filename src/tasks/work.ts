@@ -59,8 +59,11 @@ export interface Worker {
   leave?(id: number): void
   /** Asks for a sign of life, which `heard` gets. */
   ask?(): void
-  /** Ends it, and replaces it. Without that, a task that was given up keeps its worker. */
-  end?(): void
+  /**
+   * Ends it, and replaces it. Without that, a task that was given up keeps its worker.
+   * @param isStuck such a task still runs there
+   */
+  end?(isStuck: boolean): void
 }
 
 /** The dealer keeps one for each worker: its works, its permits and its signs of life. */

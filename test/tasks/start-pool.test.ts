@@ -63,6 +63,7 @@ describe('a pool that a program starts', function () {
 
   for (const rule of [
     'gives up what takes too long',
+    'replaces a rank whose endless task keeps its listener of SIGTERM from running @more',
     'gives up a map, and its items alone for their time @more',
     'runs several tasks on a rank @more',
     'gives each call the large arrays that it was called with @more',

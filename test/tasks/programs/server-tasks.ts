@@ -16,10 +16,14 @@ export const sameLater = (value: unknown): Promise<unknown> => pause(2, value)
 export const someOf = (one: Uint8Array, other: Uint8Array): readonly unknown[] =>
   [one, other].flatMap((array) => [array[0], array[array.length >> 1], array.at(-1)])
 export const increased = (array: Uint8Array): Uint8Array => array.map((value) => value + 1)
-/** These two make a file when they have begun, and never end. */
+/** These three make a file when they have begun, and never end. */
 export function spin(file: string): never {
   touch(file)
   for (;;);
+}
+export function spinDeaf(file: string): never {
+  process.on('SIGTERM', () => {})
+  return spin(file)
 }
 export function hang(file: string): Promise<void> {
   touch(file)

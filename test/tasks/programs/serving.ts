@@ -52,6 +52,15 @@ const rules: Record<string, () => Promise<void>> = {
     await rejects(async () => pid.run([], { timeot: 3 } as never), /unknown option timeot; legal: signal, timeout/)
   },
 
+  async 'replaces a rank whose endless task keeps its listener of SIGTERM from running'() {
+    await using pool = await start({ ranks: 1, killGrace: 1000 })
+    const { spinDeaf, pid } = pool.tasks
+    const first = await pid()
+    const giveUp = await begun(spinDeaf)
+    await giveUp()
+    ok((await pid.run([], { timeout: 30_000 })) !== first)
+  },
+
   async 'gives up a map, and its items alone for their time'() {
     await using pool = await start({ ranks: 1 })
     const { wait, pid, spinIf } = pool.tasks
