@@ -20,14 +20,7 @@ import { JobRuns } from './looks.ts'
 import type { Placement } from './mapping.ts'
 import { UsageError } from './option-table.ts'
 import { secondsOf, type LaunchOptions } from './options.ts'
-import {
-  Output,
-  outputStyle,
-  tolerantTargets,
-  type BrokenOutput,
-  type OutputStyle,
-  type OutputTargets,
-} from './output.ts'
+import { Output, outputStyle, tolerantOutput, type OutputTargets } from './output.ts'
 import type { Plan } from './plan.ts'
 import { readText, processStatusOf } from './processes.ts'
 import { rankStarter } from './program.ts'
@@ -89,7 +82,7 @@ async function runJob(request: LaunchRequest, runs: JobRuns, listen: Listen): Pr
   const output =
     request.servers === undefined
       ? new Output(targets, { ...style, isAgain: runs.isAgain }, (broken) => job?.outputBroken(broken))
-      : serversOutput(targets, style)
+      : tolerantOutput(targets, style)
   const log = createLogger(options.logLevel, 'zmpirun', (line) => output.notice(line))
   const here = plan.placements.filter(({ host }) => host.isLocal).length
   const warn = (text: string): void => output.notice(`zmpirun: warning: ${text}`)
@@ -149,18 +142,6 @@ async function runJob(request: LaunchRequest, runs: JobRuns, listen: Listen): Pr
     if (typeof segment !== 'string') segment.close()
     reaper.close()
   }
-}
-
-/** Ranks that serve a program go on if their output meets a full disk or a closed pipe. Else every task that prints would fail. */
-function serversOutput(targets: OutputTargets, style: OutputStyle): Output {
-  const reported = new Set<string>()
-  const warn = ({ where, error }: BrokenOutput): void => {
-    if (reported.has(where)) return
-    reported.add(where)
-    output.notice(`zmpi: warning: cannot write to ${where}: ${error.message}; the ranks go on, and that text is lost`)
-  }
-  const output = new Output(tolerantTargets(targets, warn), style, warn)
-  return output
 }
 
 /** Warns if several zmpiruns of one job of Slurm have filled the same host. Each leaves its counts in its own directory. */

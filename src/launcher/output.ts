@@ -269,17 +269,27 @@ export function processTargets(): OutputTargets {
   return { stdout: process.stdout, stderr: process.stderr, shared }
 }
 
-/** The same targets, but a write that fails loses only its own bytes. A full disk may get room again. */
-export function tolerantTargets(targets: OutputTargets, onLoss: (broken: BrokenOutput) => void): OutputTargets {
+/**
+ * For ranks that serve a program. A write that fails loses only its own bytes, because a full disk may get room again. If the job ended
+ * instead, every task that prints would fail.
+ */
+export function tolerantOutput(targets: OutputTargets, style: OutputStyle): Output {
+  const reported = new Set<string>()
+  const warn = ({ where, error }: BrokenOutput): void => {
+    if (reported.has(where)) return
+    reported.add(where)
+    output.notice(`zmpi: warning: cannot write to ${where}: ${error.message}; the ranks go on, and that text is lost`)
+  }
   const tolerant = (where: StreamName): Writable =>
     new Writable({
       write: (bytes: Buffer, _encoding, done) =>
         tryWrite(targets[where], bytes, (error) => {
-          if (error !== undefined) onLoss({ where, error })
+          if (error !== undefined) warn({ where, error })
           done()
         }),
     })
-  return { stdout: tolerant('stdout'), stderr: tolerant('stderr'), shared: targets.shared }
+  const output = new Output({ ...targets, stdout: tolerant('stdout'), stderr: tolerant('stderr') }, style, warn)
+  return output
 }
 
 export function outputStyle(
