@@ -110,6 +110,11 @@ describe('a pool that a program starts', function () {
     expect(stderr.match(/warning: cannot write to stdout: ENOSPC.*; the ranks go on/g)).to.have.length(1)
   })
 
+  it('shares that with a session, whose ranks go on, too @more', async () => {
+    const { stderr } = await inShell('"$@" > /dev/full', 'session-logs.js', '')
+    expect(stderr).to.match(/^zmpi: warning: cannot write to stdout: ENOSPC.*; the ranks go on/)
+  })
+
   for (const target of ['2>&1 | true', '> /dev/null 2> /dev/full'])
     it(`goes on if its output breaks: ${target} @more`, () => inShell(`"$@" ${target}`, 'logs.js', ''))
 
