@@ -279,7 +279,7 @@ function afterSignal(signal: NodeJS.Signals, { lines }: FailureFacts['lastWords'
 
 const FRAME = /^\s+at /
 /** A frame with a file that is not of an installed package. */
-const OWN_FRAME = /^\s+at (?:.*\()?(?:async )?((?!node:|.*[\\/]node_modules[\\/])[^<>]+:\d+):\d+\)?(?: \{)?$/
+const OWN_FRAME = /^\s+at (?:.*\()?(?:async )?((?!.*\bnode:|.*[\\/]node_modules[\\/])[^<>]+:\d+):\d+\)?(?: \{)?$/
 const FRAME_OF_NODE = /\bnode:|\(<anonymous>\)/
 /** Files of an installed zmpi, on whatever host, and of this one, whose folder may have any name. Source maps name those in src. */
 const FILE_OF_ZMPI = /\/(?:dist\/lib\/\w+|zmpi\/src)\/[\w/-]+\.[jt]s:\d/

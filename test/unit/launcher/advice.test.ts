@@ -74,6 +74,18 @@ Node.js v20.20.2`,
     next: /^it comes from the package @any\/db,/,
   },
   {
+    name: 'an error of zmpi itself, below which are only frames of Node',
+    printed: `Error: wrong
+    at file:///home/anna/node_modules/zmpi/dist/lib/tasks/worker.js:9:42
+    at ModuleJob.run (node:internal/modules/esm/module_job:325:25)
+    at async node:internal/modules/run_main:117:5`,
+    left: `Error: wrong
+    at file:///home/anna/node_modules/zmpi/dist/lib/tasks/worker.js:9:42
+    at ModuleJob.run (node:internal/modules/esm/module_job:325:25)
+    at async node:internal/modules/run_main:117:5`,
+    next: /^it comes from the package zmpi,/,
+  },
+  {
     name: 'TypeScript in an installed package',
     printed: `Error [ERR_UNSUPPORTED_NODE_MODULES_TYPE_STRIPPING]: Stripping types is currently unsupported for files under node_modules, for "file:///home/anna/node_modules/shapes/index.ts"
     at load (node:internal/modules/esm/load:97:17)`,
