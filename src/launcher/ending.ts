@@ -66,6 +66,11 @@ export class RankRecord {
     return this.farewell ?? (this.hasSpoken ? undefined : NO_MESSAGES)
   }
 
+  /** The job does not start this rank, so it has left without a message. */
+  omit(): void {
+    this.farewell = NO_MESSAGES
+  }
+
   result(): RankResult {
     return { rank: this.rank, host: this.host, pid: this.pid, code: this.end?.code, signal: this.end?.signal }
   }

@@ -1,4 +1,6 @@
 /** `zmpi/launch`: start a job from a program or a test. */
+import { existsSync } from 'node:fs'
+import { resolve } from 'node:path'
 import { PassThrough, Readable, Writable } from 'node:stream'
 import { fileURLToPath } from 'node:url'
 import { MpiError, refuse } from '../errors.ts'
@@ -7,7 +9,7 @@ import { misspeltOption } from '../nearest.ts'
 import { refuseBundle } from '../package.ts'
 
 import type { RankResult } from './ending.ts'
-import { launchJob, listenToSignals, type ServedJob, type Servers } from './launch-job.ts'
+import { launchJob, listenToSignals, lockDirectory, type LaunchRequest, type Servers } from './launch-job.ts'
 import { thisMachine } from './machine.ts'
 import { MAXIMUM_RANKS, UsageError } from './option-table.ts'
 import { OptionValues, readJobOptions, type Application, type LaunchOptions } from './options.ts'
@@ -18,8 +20,6 @@ import { jobError } from './report.ts'
 export type { RankStatistics, SlowPlace, Statistics } from '../insight/statistics.ts'
 export type { RankResult } from './ending.ts'
 export { MpiError } from '../errors.ts'
-/** @internal */
-export type { ServedJob, Servers }
 
 /** Settings that mean the same as the command line's options of these names. */
 type JobOptions = Omit<LaunchOptions, 'applications' | 'stdin' | 'watch' | 'trace' | 'displayMap' | 'dryRun'>
@@ -71,24 +71,80 @@ export interface LaunchResult {
  * @example
  * const { exitCode, stdout } = await launch({ ranks: 4, program: 'ring.ts', timeout: 60 })
  */
-export function launch(settings: LaunchSettings): Promise<LaunchResult> {
-  return run(settings)
+export async function launch(settings: LaunchSettings): Promise<LaunchResult> {
+  return run(settings, prepare(settings))
 }
 
-/** For the pools of `zmpi/pool`. `error`: why the job has failed. @internal */
-export function launchServers(settings: LaunchSettings, servers: Servers): Promise<LaunchEnd> {
-  return run(settings, servers)
+/** For `zmpi/session`. @internal */
+export async function launchServers(settings: LaunchSettings, servers: Servers): Promise<LaunchEnd> {
+  return run(settings, { ...prepare(settings), servers })
+}
+
+/** The jobs of a started pool. They have one plan, so a rank gets the host, core, GPUs and files of the one that it replaces. @internal */
+export interface PoolJobs {
+  readonly size: number
+  /** Some ranks are not on this host. */
+  readonly isSpread: boolean
+  /** @param variables are added to the environment of the settings */
+  start(servers: Servers, variables: Readonly<Record<string, string>>): Promise<LaunchEnd>
+  /** Others may use the directory of the output. */
+  close(): void
+}
+
+/** Throws as `launch` rejects. @internal */
+export function planPool(settings: LaunchSettings): PoolJobs {
+  const { options, plan } = prepare(settings)
+  const [application] = options.applications as readonly [Application]
+  const unlock = withLaunchError(() => lockDirectory(options.outputDirectory))
+  return {
+    size: plan.placements.length,
+    isSpread: plan.placements.some(({ host }) => !host.isLocal),
+    async start(servers, variables) {
+      const { workingDirectory, environment } = application
+      if (plan.placements[servers.replaced ?? 0]?.host.isLocal === true && !existsSync(workingDirectory)) {
+        const text = `the working directory ${workingDirectory} is gone; create it again, or restart this program`
+        throw new MpiError('ERR_LAUNCH', text)
+      }
+      const applications = [{ ...application, environment: { ...environment, ...variables } }]
+      return run(settings, { options: { ...options, applications }, plan, servers, hasLock: true })
+    },
+    close: () => unlock?.(),
+  }
 }
 
 interface LaunchEnd extends LaunchResult {
+  /** Why the job has failed. */
   readonly error?: MpiError | undefined
 }
 
-async function run(settings: LaunchSettings, servers?: Servers): Promise<LaunchEnd> {
+type Prepared = Pick<LaunchRequest, 'options' | 'plan' | 'servers' | 'hasLock'>
+
+function prepare(settings: LaunchSettings): Prepared {
   check(settings)
   refuseBundle(import.meta.url, '../bootstrap/preload.js')
+  settings.signal?.throwIfAborted()
+  return withLaunchError(() => {
+    const options = toOptions(settings)
+    return { options, plan: planJob(options, thisMachine(), process.env) }
+  })
+}
+
+function withLaunchError<T>(step: () => T): T {
+  try {
+    return step()
+  } catch (error) {
+    return rethrow(error)
+  }
+}
+
+/** A program gets an MpiError where zmpirun would print its usage. */
+function rethrow(error: unknown): never {
+  throw error instanceof UsageError ? new MpiError('ERR_LAUNCH', error.message, { cause: error }) : error
+}
+
+async function run(settings: LaunchSettings, prepared: Prepared): Promise<LaunchEnd> {
   const { signal, handleSignals = false, output = 'capture' } = settings
-  signal?.throwIfAborted()
+  const { options, servers } = prepared
   const captured: Record<'stdout' | 'stderr', Buffer[]> = { stdout: [], stderr: [] }
   const capture = (name: 'stdout' | 'stderr'): Writable =>
     new Writable({
@@ -100,14 +156,11 @@ async function run(settings: LaunchSettings, servers?: Servers): Promise<LaunchE
     })
   const targets: OutputTargets =
     output === 'inherit' ? processTargets() : { stdout: capture('stdout'), stderr: capture('stderr'), shared: false }
-  const { env: environment } = process
   const { input: given } = settings
   const input = given === undefined || given instanceof Readable ? given : new PassThrough().end(given)
   const cleanUp: (() => void)[] = []
   try {
-    const options = toOptions(settings)
-    const plan = planJob(options, thisMachine(), environment)
-    const request = { options, plan, environment, targets, input, servers }
+    const request = { ...prepared, environment: process.env, targets, input }
     const insight = options.stats ? new (await import('./insight.ts')).Insight(request) : undefined
     const { exitCode, failure, ranks } = await launchJob(insight?.request ?? request, (job) => {
       if (handleSignals) cleanUp.push(listenToSignals(job, () => process.exit(130)))
@@ -129,7 +182,7 @@ async function run(settings: LaunchSettings, servers?: Servers): Promise<LaunchE
     if (servers !== undefined) return { ...result, error: failure && jobError(failure) }
     return insight === undefined ? result : { ...result, statistics: insight.statistics() }
   } catch (error) {
-    throw error instanceof UsageError ? new MpiError('ERR_LAUNCH', error.message, { cause: error }) : error
+    return rethrow(error)
   } finally {
     for (const undo of cleanUp) undo()
   }
@@ -137,7 +190,9 @@ async function run(settings: LaunchSettings, servers?: Servers): Promise<LaunchE
 
 /** Settings that are not given are as on an empty command line. */
 function toOptions(settings: LaunchSettings): LaunchOptions {
-  const { program, workingDirectory = process.cwd() } = settings
+  const { program, outputDirectory } = settings
+  // The program may change its own directory while the job runs.
+  const workingDirectory = resolve(settings.workingDirectory ?? '.')
   const application: Application = {
     ranks: settings.ranks,
     program: isFileUrl(program) ? fileURLToPath(program) : String(program),
@@ -153,6 +208,7 @@ function toOptions(settings: LaunchSettings): LaunchOptions {
     ...defaults,
     ...(Object.fromEntries(given) as Partial<JobOptions>),
     applications: [application],
+    outputDirectory: outputDirectory && resolve(outputDirectory),
     // 0: no limit, as on the command line.
     timeout: settings.timeout || undefined,
     stdin: settings.input === undefined ? 'none' : (settings.stdin ?? 0),

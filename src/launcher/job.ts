@@ -7,7 +7,7 @@ import type { AgentMessage, FoundAddress, RankMessage, StateRequest } from '../p
 import type { Batch } from '../insight/record.ts'
 import type { Logger } from '../logger.ts'
 import { Keeper } from '../tasks/keeper.ts'
-import type { Agent, AgentEvents, ProcessEnd, RankStart, RankStreams } from './agent.ts'
+import type { Agent, AgentEvents, HostFailure, ProcessEnd, RankStart, RankStreams } from './agent.ts'
 import { RankRecord, exitStatus, settle, type FailureCause, type RankResult } from './ending.ts'
 import { JobRuns, Looks } from './looks.ts'
 import type { LaunchOptions } from './options.ts'
@@ -19,6 +19,8 @@ import { JobFailure, SignalEscalation } from './verdict.ts'
 export interface JobRequest {
   readonly options: Pick<LaunchOptions, 'timeout' | 'killGrace' | 'strict' | 'lease'>
   readonly ranks: readonly RankStart[]
+  /** The job starts only this one of its ranks, which takes the place of a process that has ended. */
+  readonly replaced?: number | undefined
   readonly output: Output
   readonly input: Readable | undefined
   readonly log: Logger
@@ -30,7 +32,7 @@ export interface JobRequest {
   /** Answers requests of ranks. Those for counters, locks and queues go to the Keeper. */
   readonly onRequest?: RequestHandler
   /** A rank that may fail has done so. */
-  readonly onLost?: (rank: number, host: string, how: string) => void
+  readonly onLost?: (rank: number, how: string) => void
   readonly runs?: JobRuns
   /** Begins the launcher's own lines. @default 'zmpirun' */
   readonly speaker?: Speaker
@@ -79,6 +81,8 @@ export class Job {
   )
   #looks: Looks | undefined
   readonly #keeper = new Keeper((text) => this.#say(`warning: ${text}`))
+  /** Why hosts were lost that the job can do without, by their names. */
+  readonly #lostHosts = new Map<string, string>()
   #lastWait: NodeJS.Timeout | undefined
   /** The time limit, and for each broken connection what decides on its meaning. */
   readonly #timers: NodeJS.Timeout[] = []
@@ -111,7 +115,7 @@ export class Job {
       onStopped: (rank, isStopped) => this.#onStopped(rank, isStopped),
       onEnd: (rank, end) => this.#onEnd(rank, end),
       onGone: (rank) => void this.#onGone(rank),
-      onHostsFailed: (failures) => this.#failure.declare({ kind: 'hosts', failures }),
+      onHostsFailed: (failures) => this.#onHostsFailed(failures),
       onSignal: (signal) => {
         if (signal === 'SIGQUIT') this.report()
         else if (signal === 'SIGINT' || signal === 'SIGTERM' || signal === 'SIGHUP') this.interrupt(signal)
@@ -121,8 +125,11 @@ export class Job {
   }
 
   async run(): Promise<JobResult> {
-    const { ranks, output, options } = this.#request
-    this.#agent.start(ranks)
+    const { ranks, replaced, output, options } = this.#request
+    const omitted = this.#records.filter(({ rank }) => rank !== (replaced ?? rank))
+    for (const record of omitted) record.omit()
+    this.#goneCount = omitted.length
+    this.#agent.start(replaced === undefined ? ranks : ranks.slice(replaced, replaced + 1))
     const { timeout: seconds, strict } = options
     if (seconds !== undefined) {
       const end = (): void => this.#failure.declare({ kind: 'timeout', seconds })
@@ -145,10 +152,6 @@ export class Job {
         if (text !== undefined) this.#say(`warning: ${text}`)
     await output.drained()
     return { exitCode: this.status, failure: this.#failure.first, ranks: this.#records.map((each) => each.result()) }
-  }
-
-  get size(): number {
-    return this.#records.length
   }
 
   /** The exit status, as far as it is decided. */
@@ -175,8 +178,12 @@ export class Job {
     this.#failure.declare({ kind: 'interrupted', signal: 'SIGTERM' })
   }
 
-  /** @param mostGrace seconds from SIGTERM to SIGKILL, if the job has more */
+  /**
+   * Ends a rank. If that has not started, ends the job, which may be waiting for a host.
+   * @param mostGrace seconds from SIGTERM to SIGKILL, if the job has more
+   */
   kill(rank: number, mostGrace = Infinity): void {
+    if (this.#record(rank).pid === undefined) return this.end()
     const send = (signal: NodeJS.Signals): void => {
       if (this.#record(rank).isRunning) this.#agent.tell(rank, [{ type: 'signal', signal }])
     }
@@ -309,6 +316,15 @@ export class Job {
     this.#timers.push(setTimeout(() => setImmediate(decide), patience))
   }
 
+  /** A started pool goes on without a lost host. Any other job ends. */
+  #onHostsFailed(failures: readonly HostFailure[]): void {
+    const canMiss = ({ host, isLost }: HostFailure): boolean =>
+      isLost && this.#records.every((record) => record.host !== host || record.hasLeft || record.isExpendable)
+    if (this.#request.onLost === undefined || !failures.every(canMiss))
+      this.#failure.declare({ kind: 'hosts', failures })
+    else for (const { host, reason } of failures) this.#lostHosts.set(host, reason)
+  }
+
   #onStopped(rank: number, isStopped: boolean): void {
     const record = this.#record(rank)
     clearTimeout(record.stopped)
@@ -380,14 +396,15 @@ export class Job {
   /** The job goes on without this rank, unless it had ended well. */
   #onLost(record: RankRecord, end: ProcessEnd): void {
     const { onLost } = this.#request
-    const { rank, farewell } = record
-    const detail = describeEnd(end.code, end.signal)
+    const { rank, host, farewell } = record
+    const reason = this.#lostHosts.get(host)
+    const detail = reason === undefined ? describeEnd(end.code, end.signal) : `was lost with host ${host} (${reason})`
     if (farewell?.type !== 'ended') {
       if (this.#failure.first === undefined && this.#ending.left === undefined && onLost === undefined)
         this.#say(`${nameRank(record)} ${detail}; the job goes on without it`)
       this.#roster.depart(rank, { how: 'lost', detail, sent: undefined })
     }
-    onLost?.(rank, record.host, detail)
+    onLost?.(rank, detail)
     this.#leave(rank)
   }
 

@@ -30,12 +30,10 @@ import { addressOn } from './remote/addresses.ts'
 import { isStdinInheritable, isStdinReadable, receivesStdin } from './stdin.ts'
 
 /** Of a job that serves the program which has started it: the job does not keep the program alive. */
-export interface Servers extends Required<Pick<JobRequest, 'onRequest' | 'onLost'>> {
+export interface Servers extends Required<Pick<JobRequest, 'onRequest' | 'onLost'>>, Pick<JobRequest, 'replaced'> {
   /** @param directory the job's own, on this host */
-  readonly onJob?: (job: ServedJob, directory: string) => void
+  readonly onJob?: (job: Pick<Job, 'kill'>, directory: string) => void
 }
-
-export type ServedJob = Pick<Job, 'kill' | 'size'>
 
 export interface LaunchRequest extends Pick<JobRequest, 'onRecorded' | 'onBacklog' | 'stoppedAfter'> {
   readonly options: LaunchOptions
@@ -45,6 +43,8 @@ export interface LaunchRequest extends Pick<JobRequest, 'onRecorded' | 'onBacklo
   /** The input for the rank of `options.stdin`. 'own': this process's stdin. */
   readonly input: Readable | 'own' | undefined
   readonly servers?: Servers | undefined
+  /** The caller has called `lockDirectory`, for more than one job. */
+  readonly hasLock?: boolean
   readonly onRestart?: (plan: Plan) => void
 }
 
@@ -53,8 +53,7 @@ export type Listen = (job: () => Job | undefined) => void
 
 /** Runs the job. Resolves when nothing of it is left. */
 export async function launchJob(request: LaunchRequest, listen: Listen): Promise<JobResult> {
-  const { outputDirectory } = request.options
-  const unlock = outputDirectory === undefined ? undefined : lockDirectory(outputDirectory)
+  const unlock = request.hasLock === true ? undefined : lockDirectory(request.options.outputDirectory)
   try {
     if (!mayRunAgain(request)) return await runJob(request, new JobRuns(), listen)
     const { runAgain } = await import('./restarts.ts')
@@ -73,20 +72,23 @@ function mayRunAgain({ options, plan, environment, servers }: LaunchRequest): bo
 }
 
 async function runJob(request: LaunchRequest, runs: JobRuns, listen: Listen): Promise<JobResult> {
-  const { options, plan, environment, targets } = request
+  const { options, plan, environment, targets, servers } = request
   const size = plan.placements.length
+  const isFirst = servers?.replaced === undefined
+  const started = plan.placements.filter(({ rank }) => isFirst || rank === servers.replaced)
   let job: Job | undefined
   // Later runs may have more ranks.
   const most = options.applications.map(({ ranks }) => (typeof ranks === 'object' ? ranks[1] : 0))
-  const style = outputStyle(options, Math.max(size, ...most), targets, environment)
+  const isAgain = runs.isAgain || !isFirst
+  const style = { ...outputStyle(options, Math.max(size, ...most), targets, environment), isAgain }
   const output =
-    request.servers === undefined
-      ? new Output(targets, { ...style, isAgain: runs.isAgain }, (broken) => job?.outputBroken(broken))
+    servers === undefined
+      ? new Output(targets, style, (broken) => job?.outputBroken(broken))
       : tolerantOutput(targets, style)
   const log = createLogger(options.logLevel, 'zmpirun', (line) => output.notice(line))
-  const here = plan.placements.filter(({ host }) => host.isLocal).length
+  const here = started.filter(({ host }) => host.isLocal).length
   const warn = (text: string): void => output.notice(`zmpirun: warning: ${text}`)
-  plan.warnings.forEach(warn)
+  if (isFirst) plan.warnings.forEach(warn)
   const { inheritor, input } = chooseInput(request)
   listen(() => job)
   const { directory, reaper } = createJobDirectory()
@@ -107,7 +109,7 @@ async function runJob(request: LaunchRequest, runs: JobRuns, listen: Listen): Pr
       directory,
       segment: typeof segment === 'string' ? '' : segment.path,
       joinsOutput: output.joinsStreams,
-      isBackground: request.servers !== undefined,
+      isBackground: servers !== undefined,
     }
     log.info(
       { ...facts, ...(plan.origin === undefined ? {} : { hosts: plan.origin, launcher: plan.launcher }) },
@@ -115,7 +117,8 @@ async function runJob(request: LaunchRequest, runs: JobRuns, listen: Listen): Pr
     )
     if (typeof segment === 'string') log.info({ reason: segment }, 'ranks share no memory')
     const { SLURM_JOB_ID: slurmJob } = environment
-    if (plan.launcher === 'slurm' && slurmJob !== undefined) warnOfOthers(plan.placements, slurmJob, directory, warn)
+    if (isFirst && plan.launcher === 'slurm' && slurmJob !== undefined)
+      warnOfOthers(plan.placements, slurmJob, directory, warn)
     // A rank that starts this job may record its own calls.
     const own = { ...environment, ZMPI_RECORD: undefined }
     const startOf = rankStarter(plan.programs, options.applications, own, options.gpusPerRank)
@@ -126,10 +129,10 @@ async function runJob(request: LaunchRequest, runs: JobRuns, listen: Listen): Pr
     const createLocal = (network: Network | undefined, events: AgentEvents) =>
       new LocalAgent({ ...facts, network }, events, reaper)
     const createAgent =
-      here === size
+      here === started.length
         ? createLocal.bind(undefined, undefined)
         : await prepareFleet(request, facts, { createLocal, reaper, log, warn })
-    const { stoppedAfter, onRecorded, onBacklog, servers } = request
+    const { stoppedAfter, onRecorded, onBacklog } = request
     job = new Job(
       { options, ranks, output, input, log, stoppedAfter, onRecorded, onBacklog, ...servers, runs },
       createAgent,
@@ -173,7 +176,8 @@ const RENEWAL = 5000
 const EXPIRY = 60_000
 
 /** Keeps other jobs from the directory of `--output`, by a file that the reaper removes, or that expires if the machine is lost. */
-function lockDirectory(directory: string): (() => void) | undefined {
+export function lockDirectory(directory: string | undefined): (() => void) | undefined {
+  if (directory === undefined) return undefined
   const path = join(directory, '.zmpirun')
   const owner = `zmpirun ${process.pid} on ${hostname()}`
   try {

@@ -163,8 +163,9 @@ export class LocalAgent implements Agent {
     /** By program. */
     const started = new Map<number, number>()
     for (const rank of ranks) {
-      const { application } = rank.placement
-      const index = started.get(application) ?? 0
+      const { application, localRank } = rank.placement
+      // A rank that replaces another one starts alone.
+      const index = started.get(application) ?? (ranks.length === 1 ? localRank : 0)
       started.set(application, index + 1)
       if (performance.now() > begun + STARTING) {
         await new Promise((resolve) => setImmediate(resolve))

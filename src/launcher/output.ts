@@ -5,9 +5,9 @@
  * which is one terminal, pipe or file. A line over 1 MiB is written in pieces, between which other ranks may write. If the reader is
  * slow, the ranks have to wait, so memory does not grow.
  */
-import { closeSync, createWriteStream, existsSync, fstatSync, openSync, readdirSync, renameSync } from 'node:fs'
+import { closeSync, constants, existsSync, fstatSync, openSync, promises, readdirSync, renameSync } from 'node:fs'
 import { join } from 'node:path'
-import { promises, Writable, type Readable } from 'node:stream'
+import { Writable, type Readable } from 'node:stream'
 import { readOr, tryWrite } from '../errors.ts'
 import type { StreamName } from '../protocol/agents.ts'
 import { LAST_WORDS_MARKER } from '../protocol/environment.ts'
@@ -79,7 +79,7 @@ export class Output {
     const stream = this.#rankStream(rank, name)
     const file = this.#openCopy(rank, name)
     const pass = async (shown: Buffer, copied: Buffer): Promise<void> => {
-      const written = new Promise((resolve) => (file === undefined ? resolve(undefined) : file.write(copied, resolve)))
+      const written = file?.write(copied)
       if (shown.length > 0) await stream.push(shown)
       await written
     }
@@ -94,7 +94,7 @@ export class Output {
     const rest = filter?.end() ?? NOTHING
     await pass(rest, rest)
     stream.end()
-    file?.end()
+    if (file !== undefined) this.#files.push(file.close())
   }
 
   /** The rank's stack trace, held back so far, or else its last lines on stderr, which the user has seen. */
@@ -145,14 +145,23 @@ export class Output {
     })
   }
 
-  #openCopy(rank: number, name: StreamName): Writable | undefined {
+  /** Every write goes to the end of the file, so another process of the rank may write there, too, and logrotate may empty it. */
+  #openCopy(rank: number, name: StreamName) {
     const { directory, size, isAgain } = this.#style
     if (directory === undefined) return undefined
     const path = copyPath(directory, size, rank, name)
-    const file = createWriteStream(path, { flags: isAgain === true ? 'a' : 'w' })
-    file.on('error', (error) => this.#onBroken({ where: path, error }))
-    this.#files.push(promises.finished(file).catch(() => {}))
-    return file
+    const { O_WRONLY, O_CREAT, O_APPEND, O_TRUNC } = constants
+    const file = promises.open(path, O_WRONLY | O_CREAT | O_APPEND | (isAgain === true ? 0 : O_TRUNC))
+    let hasFailed = false
+    const report = (error: NodeJS.ErrnoException): void => {
+      if (!hasFailed) this.#onBroken({ where: path, error })
+      hasFailed = true
+    }
+    file.catch(report)
+    return {
+      write: (bytes: Buffer) => file.then((handle) => handle.appendFile(bytes)).catch(report),
+      close: () => file.then((handle) => handle.close()).catch(report),
+    }
   }
 }
 

@@ -57,12 +57,11 @@ export function readEnvironment(environment: NodeJS.ProcessEnv): RankEnvironment
       throw new Error(`environment variable ${name} is ${JSON.stringify(text)}, not a number: was it changed by hand?`)
     return value
   }
-  const [replaced, ranks] = (environment['ZMPI_REPLACES'] || undefined)?.split(' ').map(Number) ?? []
-  const size = ranks ?? number('ZMPI_SIZE')
+  const size = number('ZMPI_SIZE')
   const neighbours = environment['ZMPI_LOCAL_RANKS'] || undefined
   return {
-    isReplacement: replaced !== undefined,
-    rank: replaced ?? number('ZMPI_RANK'),
+    isReplacement: environment['ZMPI_REPLACES'] === '1',
+    rank: number('ZMPI_RANK'),
     size,
     localRank: number('ZMPI_LOCAL_RANK'),
     localSize: number('ZMPI_LOCAL_SIZE'),

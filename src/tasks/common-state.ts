@@ -108,7 +108,10 @@ export function openParts({ offer, place }: OfferedParts, bytes = 0, ownFile?: n
  */
 export const pooled = shareInProcess(
   'pooled',
-  (): { id?: number; share?: (call: string, parts: SharedParts) => ReturnType<typeof share> } => ({}),
+  (): {
+    id?: number
+    share?: (call: string, parts: SharedParts) => Promise<Awaited<ReturnType<typeof share>> | undefined>
+  } => ({}),
 )
 
 /** Whether anybody else may use what is made for the communicator. */
@@ -133,7 +136,8 @@ export async function share(
 }> {
   if (!('gather' in Object(communicator)))
     throw new TypeError(`communicator is ${String(communicator)}; legal: a communicator, such as world`)
-  if (pooled.share !== undefined && communicator === world) return await pooled.share(call, parts)
+  const kept = pooled.share !== undefined && communicator === world ? await pooled.share(call, parts) : undefined
+  if (kept !== undefined) return kept
   const own = offerParts(communicator.rank === 0 ? parts : {})
   const first = Object.assign((offers: unknown) => offers, { reportedCall: call })
   const offered = (await communicator.allreduce<unknown>(own.offered, first).catch((error: MpiError) => {

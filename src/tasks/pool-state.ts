@@ -26,7 +26,7 @@ interface Answer {
 }
 
 /** Called on a rank. From now on, what it shares on `world` is the pool's. */
-export function shareWithPool(id: number): void {
+export function shareWithPool(id: number, isReplacement: boolean): void {
   let made = 0
   pooled.id = id
   pooled.share = async (call, parts) => {
@@ -36,6 +36,13 @@ export function shareWithPool(id: number): void {
       const text = `rank ${world.rank} calls ${call} where another rank of the pool has called ${other}`
       throw new Error(`${text}; let the module make them when it is loaded, in the same order on every rank`)
     }
+    // The pool's process cannot keep an array for another host. The first ranks can make it, if they are all on that host.
+    if (isSpread && parts.bytes !== undefined) {
+      if (!isReplacement) return undefined
+      throw new Error(
+        `a new rank cannot get ${call} from a pool on another host; start the pool on the host of its ranks`,
+      )
+    }
     const members = { name: `pool ${wish.number}`, ranks: Array.from({ length: world.size }, (_, rank) => rank) }
     return { members, isSpread, ...openParts(offered, parts.bytes) }
   }
@@ -44,12 +51,12 @@ export function shareWithPool(id: number): void {
 /** In the pool's process. */
 export class PoolState {
   readonly #isSpread: boolean
-  readonly #size: () => number
+  readonly #size: number
   readonly #keeper: Keeper
   readonly #made: ({ readonly call: string } & ReturnType<typeof offerParts>)[] = []
 
   /** @param isSpread the ranks are on several hosts, which cannot share memory */
-  constructor(isSpread: boolean, size: () => number, warn: (text: string) => void) {
+  constructor(isSpread: boolean, size: number, warn: (text: string) => void) {
     this.#isSpread = isSpread
     this.#size = size
     this.#keeper = new Keeper(warn)
@@ -67,7 +74,7 @@ export class PoolState {
   handle(id: number, request: StateRequest, answer: (content: unknown) => void): void {
     if (request.name === '') return this.left(id)
     // A queue is over when every rank has ended it, whichever process it was.
-    this.#keeper.handle(request.method === 'end' ? id % this.#size() : id, request, answer)
+    this.#keeper.handle(request.method === 'end' ? id % this.#size : id, request, answer)
   }
 
   /** A process has ended. Only one that had a lock is remembered, because a pool may replace thousands. */

@@ -8,7 +8,8 @@ import * as path from 'node:path'
 import { fileURLToPath, pathToFileURL } from 'node:url'
 import { isDeepStrictEqual } from 'node:util'
 import { MpiError, tryWrite } from '../errors.ts'
-import type { LaunchSettings } from '../launcher/index.ts'
+import type { LaunchSettings, PoolJobs } from '../launcher/index.ts'
+import { version } from '../package.ts'
 import type { Enclosure } from '../protocol/control.ts'
 import type { FileOffer } from '../transport/shared-memory/memory-file.ts'
 import { CallQueue } from './call-queue.ts'
@@ -73,7 +74,9 @@ export async function startPool<M>(module: URL | string, settings: PoolSettings 
   const file = fileOf(module)
   // `node --watch` restarts this program if a module changes that it has imported. This import fails before the module runs.
   void import(pathToFileURL(file).href, { with: { type: 'json' } }).catch(() => {})
-  const pool = new RankPool(file, withoutTimeout(launching), { concurrency, tasksPerRank, memoryPerRank })
+  const { planPool } = await import('../launcher/index.ts')
+  const plan = planPool(jobSettings(file, withoutTimeout(launching)))
+  const pool = new RankPool(file, plan, { concurrency, tasksPerRank, memoryPerRank }, settings.output === 'capture')
   const names = await pool.start()
   const tasks = createRemotes(names, pool.dealer, { retries, copyArguments, queueLimit }) as unknown as Remotes<M>
   return {
@@ -112,6 +115,30 @@ function withoutTimeout(settings: object): Partial<LaunchSettings> {
   return others
 }
 
+function jobSettings(file: string, settings: Partial<LaunchSettings>): LaunchSettings {
+  const { environment, hosts, hostfile } = settings
+  const program = fileURLToPath(new URL('../tasks/worker.js', import.meta.url))
+  // Each pool would start the next one.
+  if (process.argv[1] === program)
+    throw new Error(`${file} starts a pool within a pool; give the tasks a module of their own, which starts nothing`)
+  const given = environment?.['NODE_OPTIONS'] ?? process.env['NODE_OPTIONS'] ?? ''
+  const options = [given, ...ownOptions(LOADING_OPTION).map(quote)].join(' ').trim()
+  const module = pathToFileURL(file).href
+  // Node 20 refuses these in NODE_OPTIONS. Other hosts may have their Node elsewhere.
+  const profiling = (hosts ?? hostfile) === undefined ? ownOptions(PROFILING_OPTION) : []
+  const command =
+    profiling.length === 0
+      ? { program, arguments: [module] }
+      : { program: process.execPath, arguments: [...profiling, program, module] }
+  return {
+    output: 'inherit',
+    label: false,
+    ...settings,
+    ...command,
+    environment: { ...environment, NODE_OPTIONS: options },
+  }
+}
+
 /** Options of Node that change how modules are loaded. Ranks load theirs as this program does. */
 const LOADING_OPTION =
   /^(-r|--require|--import|--loader|--experimental-loader|-C|--conditions|--enable-source-maps|--preserve-symlinks|--experimental-(strip|transform)-types|--(no-)?experimental-(require|detect)-module)(=|$)/
@@ -137,6 +164,8 @@ function quote(word: string): string {
 /** How the ranks of a job run tasks. */
 export interface RankSettings extends Pick<PoolSettings, 'tasksPerRank' | 'memoryPerRank'> {
   readonly concurrency: number
+  /** Of the pool's zmpi. A new one may have been installed since the pool started. */
+  readonly version: string
   /** Each job of the pool has a number. The first job has all ranks, the others replace one each. */
   readonly job: number
   /** The file of the pool's `CallQueue`. */
@@ -152,7 +181,7 @@ export interface Loaded {
   readonly hasQueue: boolean
 }
 
-type Limits = Omit<RankSettings, 'job' | 'queue'>
+type Limits = Omit<RankSettings, 'version' | 'job' | 'queue'>
 
 /** A rank of the pool, as the dealer sees it. */
 class RankProcess implements Worker {
@@ -333,14 +362,15 @@ class RankPool {
   readonly dealer: Dealer
   readonly file: string
   readonly limits: Limits
-  readonly #settings: Partial<LaunchSettings>
+  readonly #plan: PoolJobs
+  readonly #isSilent: boolean
   readonly #alive = setInterval(() => {}, 2 ** 30)
   readonly #jobs = new Set<Promise<unknown>>()
   /** All processes, also those that still load the module. */
   readonly #ranks = new Set<RankProcess>()
   readonly #state: PoolState
   readonly #queueFile = RoomFile.create()
-  #size = 0
+  #size: number
   #launched = 0
   /** Milliseconds that the first ranks took to start. */
   #startTime = 0
@@ -348,17 +378,14 @@ class RankPool {
   #closed: Promise<void> | undefined
   readonly #atEnd = (): void => void this.close()
 
-  constructor(file: string, settings: Partial<LaunchSettings>, limits: Limits) {
+  constructor(file: string, plan: PoolJobs, limits: Limits, isSilent: boolean) {
     this.file = file
     this.limits = limits
-    this.#settings = settings
+    this.#plan = plan
+    this.#size = plan.size
+    this.#isSilent = isSilent
     this.dealer = new Dealer([], this.#alive)
-    this.#state = new PoolState(this.#isElsewhere, () => this.#size, this.#say)
-  }
-
-  /** Ranks may be on other hosts. */
-  get #isElsewhere(): boolean {
-    return this.#settings.hosts !== undefined || this.#settings.hostfile !== undefined
+    this.#state = new PoolState(plan.isSpread, plan.size, this.#say)
   }
 
   get state() {
@@ -391,56 +418,62 @@ class RankPool {
   /**
    * Starts a job. Resolves with the names of the tasks when all its ranks are ready.
    * @param replaced the rank that the one rank of the job replaces. Without it, the job has all ranks
-   * @param host where that rank was
    */
-  async #launch(replaced?: number, host?: string): Promise<readonly string[]> {
-    const { launchServers } = await import('../launcher/index.ts')
+  async #launch(replaced?: number): Promise<readonly string[]> {
+    const { size } = this.#plan
     const number = ++this.#launched
-    const rankOf = (index: number): number => replaced ?? index
     /** See `pooled`. The numbers below the size of the pool are left out, because the Keeper takes them for ranks. */
-    const idOf = (index: number): number => rankOf(index) + number * this.#size
-    /** By the numbers that the launcher gives them. */
-    const ranks: RankProcess[] = []
+    const idOf = (rank: number): number => rank + number * size
+    const numbers = replaced === undefined ? Array.from({ length: size }, (_, rank) => rank) : [replaced]
+    const ranks = new Map<number, RankProcess>()
+    const told: RankSettings = { ...this.limits, version, job: number, queue: this.#queueFile?.offer }
+    const variables = { ZMPI_POOL: JSON.stringify(told), ZMPI_REPLACES: replaced === undefined ? '' : '1' }
     const ready = new Promise<readonly string[]>((resolve, reject) => {
-      const job = launchServers(this.#settingsFor(number, replaced, host), {
-        onJob: (started, directory) => {
-          if (replaced === undefined) this.#size = started.size
-          for (let index = 0; index < started.size; index++) {
-            const socket = socketPath(directory, rankOf(index))
-            ranks.push(new RankProcess(this, rankOf(index), socket, (grace) => started.kill(index, grace)))
-          }
-          resolve(Promise.all(ranks.map((rank) => this.#whenReady(rank))).then(([names = []]) => names))
+      const job = this.#plan.start(
+        {
+          replaced,
+          onJob: (started, directory) => {
+            for (const rank of numbers)
+              ranks.set(
+                rank,
+                new RankProcess(this, rank, socketPath(directory, rank), (grace) => started.kill(rank, grace)),
+              )
+            resolve(Promise.all([...ranks.values()].map((rank) => this.#whenReady(rank))).then(([names = []]) => names))
+          },
+          onRequest: (rank, content, answer) => {
+            const request = content as PoolRequest
+            if (request.kind === 'share') answer(this.#state.share(request))
+            else if (request.kind === undefined) this.#state.handle(idOf(rank), request, answer)
+            else ranks.get(rank)?.exchange(request.reply?.pieces as readonly Buffer[] | undefined, answer)
+            return true
+          },
+          onLost: (rank, how) => {
+            this.#state.left(idOf(rank))
+            void this.#lost(ranks.get(rank) as RankProcess, rank, how)
+          },
         },
-        onRequest: (index, content, answer) => {
-          const request = content as PoolRequest
-          if (request.kind === 'share') answer(this.#state.share(request))
-          else if (request.kind === undefined) this.#state.handle(idOf(index), request, answer)
-          else ranks[index]?.exchange(request.reply?.pieces as readonly Buffer[] | undefined, answer)
-          return true
-        },
-        onLost: (index, where, how) => {
-          this.#state.left(idOf(index))
-          void this.#lost(ranks[index] as RankProcess, rankOf(index), where, how)
-        },
-      })
+        variables,
+      )
       const over = (error: unknown): void => {
         this.#jobs.delete(job)
         reject(error)
-        for (const rank of ranks) {
+        for (const rank of ranks.values()) {
           rank.reject(error)
           rank.close()
+          this.#ranks.delete(rank)
         }
       }
       this.#jobs.add(job)
-      job.then(({ error }) => over(endOf(`did ${this.file} throw?`, error)), over)
+      job.then(({ error }) => over(endOf(error?.message ?? `did ${this.file} throw?`, error)), over)
     })
     const time = replaced === undefined ? 0 : Math.max(LOADING, PATIENCE * this.#startTime)
-    const late = (): void => ranks[0]?.reject(endOf(`rank ${replaced} has not loaded ${this.file} in ${time / 1000} s`))
+    const late = (): void =>
+      ranks.get(replaced ?? 0)?.reject(endOf(`rank ${replaced} has not loaded ${this.file} in ${time / 1000} s`))
     const limit = time > 0 ? setTimeout(late, time).unref() : undefined
     try {
       return await ready
     } catch (error) {
-      for (const rank of ranks) rank.end()
+      for (const rank of ranks.values()) rank.end()
       throw error
     } finally {
       clearTimeout(limit)
@@ -456,7 +489,7 @@ class RankPool {
   }
 
   /** A process has ended. */
-  async #lost(lost: RankProcess, rank: number, host: string, how: string): Promise<void> {
+  async #lost(lost: RankProcess, rank: number, how: string): Promise<void> {
     const hasBegun = await lost.ended()
     this.#ranks.delete(lost)
     // Then another attempt follows anyway.
@@ -466,56 +499,14 @@ class RankPool {
     const isStopped = this.#isFinishing && /SIGTERM|SIGINT/.test(how)
     if (!lost.isEnded) this.#say(`${lost.name} ${how}${isStopped ? STOPPED : '; another rank takes its place'}`)
     await replace(
-      async () => void (await this.#launch(rank, host)),
+      async () => void (await this.#launch(rank)),
       () => this.#closed !== undefined,
       (text) => this.#say(`rank ${rank} could not be replaced, and the pool tries again: ${text}`),
     )
   }
 
   readonly #say = (text: string): void => {
-    if (this.#settings.output !== 'capture') tryWrite(process.stderr, `zmpi: ${text}\n`)
-  }
-
-  #settingsFor(number: number, replaced: number | undefined, host: string | undefined): LaunchSettings {
-    const { environment, outputDirectory } = this.#settings
-    const program = fileURLToPath(new URL('../tasks/worker.js', import.meta.url))
-    // Each pool would start the next one.
-    if (process.argv[1] === program)
-      throw new Error(
-        `${this.file} starts a pool within a pool; give the tasks a module of their own, which starts nothing`,
-      )
-    const options = [
-      environment?.['NODE_OPTIONS'] ?? process.env['NODE_OPTIONS'] ?? '',
-      ...ownOptions(LOADING_OPTION).map(quote),
-    ]
-    const module = pathToFileURL(this.file).href
-    // Node 20 refuses these in NODE_OPTIONS. Other hosts may have their Node elsewhere.
-    const profiling = this.#isElsewhere ? [] : ownOptions(PROFILING_OPTION)
-    const command =
-      profiling.length === 0
-        ? { program, arguments: [module] }
-        : { program: process.execPath, arguments: [...profiling, program, module] }
-    const told: RankSettings = { ...this.limits, job: number, queue: this.#queueFile?.offer }
-    const all: LaunchSettings = {
-      ...{ output: 'inherit', label: false, ...this.#settings, ...command },
-      environment: {
-        ...environment,
-        NODE_OPTIONS: options.join(' ').trim(),
-        ZMPI_POOL: JSON.stringify(told),
-        ZMPI_REPLACES: replaced === undefined ? '' : `${replaced} ${this.#size}`,
-      },
-    }
-    if (replaced === undefined) return all
-    return {
-      ...all,
-      ranks: 1,
-      ranksPerHost: undefined,
-      ...(this.#isElsewhere && host !== undefined ? { hosts: host, hostfile: undefined } : {}),
-      // It would be the first one.
-      bindTo: 'none',
-      oversubscribe: true,
-      ...(outputDirectory === undefined ? {} : { outputDirectory: path.join(outputDirectory, `${number}`) }),
-    }
+    if (!this.#isSilent) tryWrite(process.stderr, `zmpi: ${text}\n`)
   }
 
   async close(isFinishing = false): Promise<void> {
@@ -534,6 +525,7 @@ class RankPool {
     for (const rank of this.#ranks) rank.end()
     await Promise.allSettled(this.#jobs)
     this.#size = 0
+    this.#plan.close()
     this.#state.close()
     this.dealer.queue = undefined
     this.#queueFile?.close()

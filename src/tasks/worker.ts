@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs'
 import { connect } from 'node:net'
 import { setImmediate } from 'node:timers/promises'
 import { session } from '../bootstrap/world.ts'
-import { allowFailure, world } from '../index.ts'
+import { allowFailure, MpiError, version, world } from '../index.ts'
 import { LARGE, type Enclosure } from '../protocol/control.ts'
 import { loadNative } from '../transport/native.ts'
 import { setImmediate as inNextTurn } from '../transport/timers.ts'
@@ -17,12 +17,17 @@ import { describeThrown } from './thrown.ts'
 import type { Readiness, Reply } from './work.ts'
 
 const settings = JSON.parse(process.env['ZMPI_POOL'] ?? '') as RankSettings
+if (settings.version !== version)
+  throw new MpiError(
+    'ERR_LAUNCH',
+    `zmpi ${version} was installed while a pool of zmpi ${settings.version} ran; restart its program`,
+  )
 const { concurrency } = settings
 // JSON has null for Infinity.
 const tasksPerRank = settings.tasksPerRank ?? Infinity
 const memoryPerRank = settings.memoryPerRank ?? Infinity
 const { rank, size } = world
-shareWithPool(rank + size * settings.job)
+shareWithPool(rank + size * settings.job, settings.job > 1)
 // Jobs that a task starts must not inherit them.
 delete process.env['ZMPI_POOL']
 delete process.env['ZMPI_REPLACES']

@@ -50,6 +50,12 @@ describeSlurm('zmpirun in a job of Slurm', (rig) => {
     expect(job.lines[0]).to.equal('[0] P0P1P2')
   })
 
+  it('replaces each rank of a started pool on its own node', async () => {
+    const job = await succeed(['salloc', '-Q', '-N3', process.execPath, program('started-pool.mjs')])
+    expect(job.stdout).to.equal('done\n')
+    expect(job.stderr).not.to.include('warning')
+  })
+
   it('gives ranks their PATH under --export=NONE', async () => {
     const job = await succeed([
       ...['salloc', '-Q', '-N3', 'env', 'SLURM_EXPORT_ENV=NONE'],

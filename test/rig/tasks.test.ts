@@ -8,4 +8,23 @@ describeRig('tasks on three hosts', (rig) => {
     expect(job.stdout).to.equal('done\n')
     expect(await rig.hosts.leftovers()).to.deep.equal([])
   })
+
+  it('lose only the calls of a host that is cut off, and use it again when it is back', async () => {
+    const settings = { hosts: 'h1,h2,h3', ranks: 3, sshArguments: rig.hosts.sshArguments, lease: 1 }
+    const job = rig.command([process.execPath, program('started-pool.mjs'), JSON.stringify(settings)])
+    try {
+      await job.until('cut', 1)
+      rig.hosts.cut(3, true)
+      await job.until('connect', 1)
+      rig.hosts.cut(3, false)
+      job.child.stdin?.write('\n')
+      await job.until('cut', 2)
+      rig.hosts.cut(3, true)
+      expect(await job.ended, job.stderr).to.equal(0)
+    } finally {
+      rig.hosts.cut(3, false)
+    }
+    expect(job.stdout).to.equal('cut\nconnect\ncut\ndone\n')
+    expect(await rig.hosts.leftovers()).to.deep.equal([])
+  })
 })

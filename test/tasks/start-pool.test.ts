@@ -1,6 +1,6 @@
 import { execFile, spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { cpSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
@@ -102,6 +102,46 @@ describe('a pool that a program starts', function () {
   it('names the cure if a signal for the program also ends its ranks @more', async () => {
     const { stderr } = await inShell('"$@"', 'serving.js', 'names the cure')
     expect(stderr).to.match(/^zmpi: rank \d was killed by SIGTERM while the pool finished its calls; .*KillMode=mixed/m)
+  })
+
+  it('gives a new rank the label, the core, the GPU, the directory and the files of the one before @more', async () => {
+    const { stdout } = await inShell('"$@"', 'replacing.js', 'here')
+    expect(stdout).to.match(/^(\[(\d)\] rank \2 is \d+\n)+done\n$/)
+  })
+
+  it('replaces each rank on its host, and keeps one state for all hosts @more', async () => {
+    expect((await inShell('"$@"', 'replacing.js', 'hosts')).stdout).to.equal('done\n')
+  })
+
+  it('gives one array to ranks that are all on one other host @more', async () => {
+    expect((await inShell('"$@"', 'replacing.js', 'array')).stdout).to.equal('done\n')
+  })
+
+  it('says so if its working directory is gone, and goes on when it is back @more', async () => {
+    const { stderr } = await inShell('"$@"', 'replacing.js', 'directory')
+    expect(stderr).to.match(/could not be replaced, .*: the working directory .*release is gone; create it again/)
+  })
+
+  it('takes no rank of a zmpi that was installed while it ran @more', async () => {
+    const own = (path: string): string => fileURLToPath(new URL(`../../../${path}`, import.meta.url))
+    const at = (path: string): string => join(directory, 'server', path)
+    for (const path of ['package.json', 'dist/lib'])
+      cpSync(own(path), at(`node_modules/zmpi/${path}`), { recursive: true })
+    symlinkSync(own('node_modules'), at('node_modules/zmpi/node_modules'))
+    cpSync(own('test/tasks/programs/upgrades.mjs'), at('main.mjs'))
+    const env = { ...process.env, TMPDIR: directory, XDG_RUNTIME_DIR: undefined }
+    const child = spawn(process.execPath, [at('main.mjs'), 'start'], { env })
+    let said = ''
+    for await (const piece of child.stderr.setEncoding('utf8') as AsyncIterable<string>)
+      if ((said += piece).includes('could not be replaced')) break
+    child.kill()
+    rmSync(at(''), { recursive: true })
+    expect(said).to.match(/zmpi 99\.0\.0 was installed while a pool of zmpi [\d.]+ ran; restart its program/)
+  })
+
+  it('writes to a file of its output again when that has been emptied @more', async () => {
+    const { stdout } = await inShell('ulimit -f 1000; "$@"', 'rotates.js', '')
+    expect(stdout).to.equal('there is room again\n')
   })
 
   it('goes on while the disk of its log is full, warns once, and writes again afterwards @more', async () => {
