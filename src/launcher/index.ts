@@ -160,7 +160,7 @@ async function run(settings: LaunchSettings, prepared: Prepared): Promise<Launch
   const input = given === undefined || given instanceof Readable ? given : new PassThrough().end(given)
   const cleanUp: (() => void)[] = []
   try {
-    const request = { ...prepared, environment: process.env, targets, input }
+    const request = { ...prepared, environment: process.env, targets, input, isEmbedded: true }
     const insight = options.stats ? new (await import('./insight.ts')).Insight(request) : undefined
     const { exitCode, failure, ranks } = await launchJob(insight?.request ?? request, (job) => {
       if (handleSignals) cleanUp.push(listenToSignals(job, () => process.exit(130)))

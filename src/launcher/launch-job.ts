@@ -42,6 +42,8 @@ export interface LaunchRequest extends Pick<JobRequest, 'onRecorded' | 'onBacklo
   readonly targets: OutputTargets
   /** The input for the rank of `options.stdin`. 'own': this process's stdin. */
   readonly input: Readable | 'own' | undefined
+  /** The launcher is part of a user's program. */
+  readonly isEmbedded?: boolean
   readonly servers?: Servers | undefined
   /** The caller has called `lockDirectory`, for more than one job. */
   readonly hasLock?: boolean
@@ -206,7 +208,7 @@ const START_LIMIT = 30
 
 /** Prepares the agents of several hosts. Their modules are loaded only now. */
 async function prepareFleet(
-  { options, plan, environment }: LaunchRequest,
+  { options, plan, environment, isEmbedded = false }: LaunchRequest,
   { job, size, transport, logLevel, joinsOutput, isBackground = false }: Omit<JobFacts, 'network'>,
   means: Pick<FleetOptions, 'createLocal' | 'reaper' | 'log' | 'warn'>,
 ): Promise<(events: AgentEvents) => Agent> {
@@ -228,7 +230,8 @@ async function prepareFleet(
   const startLimit = secondsOf('ZMPI_START_TIMEOUT', environment, START_LIMIT)
   const common = { job, size, transport, logLevel, joinsOutput }
   const script = { ...common, bindTo, gpusPerRank, interface: wanted, ports, applications, digests }
-  return (events) => new Fleet({ starter, startLimit, script, isInsecure, lease, isBackground, ...means }, events)
+  return (events) =>
+    new Fleet({ starter, startLimit, script, isInsecure, lease, isBackground, isEmbedded, ...means }, events)
 }
 
 /** @throws {UsageError} if this machine, which has ranks, is not on that network */

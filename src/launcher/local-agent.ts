@@ -16,7 +16,7 @@ import type { Agent, AgentEvents, RankStart } from './agent.ts'
 import { StateLock } from './claims.ts'
 import { isGroupAlive, readText, sendSignal, processStatusOf, within } from './processes.ts'
 import type { Reaper } from './reaper.ts'
-import { hostOf } from './remote/addresses.ts'
+import { hostOf, portOf } from './remote/addresses.ts'
 import { CONTROL_FD, runsPreload, spawnRank } from './spawn.ts'
 
 /** A pipe that outlives its rank is closed after this many milliseconds without data. */
@@ -144,7 +144,7 @@ export class LocalAgent implements Agent {
     const { network } = this.#facts
     const host = hostOf(address)
     if (network === undefined || host === '' || this.#routes.has(host)) return
-    const socket = connect({ host, port: Number(/\d+$/.exec(address)?.[0]) }).unref()
+    const socket = connect({ host, port: portOf(address) }).unref()
     this.#routes.set(host, socket)
     const conclude = (): void => {
       if (socket.connecting) this.#events.onMessage(rank, { type: 'cut', peer, reason: `nobody answers at ${address}` })

@@ -32,6 +32,8 @@ export interface AgentStart {
   readonly heartbeatPort: number
   /** Seconds of silence after which the other side is taken for lost. */
   readonly lease: number
+  /** The launcher is part of a program, which may compute for longer than the lease. */
+  readonly isEmbedded: boolean
 }
 
 /** The share of one host in a job. */

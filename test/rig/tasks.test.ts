@@ -21,10 +21,10 @@ describeRig('tasks on three hosts', (rig) => {
       await job.until('cut', 2)
       rig.hosts.cut(3, true)
       expect(await job.ended, job.stderr).to.equal(0)
+      expect(await rig.hosts.leftovers()).to.deep.equal([])
     } finally {
       rig.hosts.cut(3, false)
     }
     expect(job.stdout).to.equal('cut\nconnect\ncut\ndone\n')
-    expect(await rig.hosts.leftovers()).to.deep.equal([])
   })
 })

@@ -21,6 +21,13 @@ describe('a session', function () {
   let ranks: Session | undefined
   afterEach(() => ranks?.close())
 
+  it('keeps ranks of other hosts while its program computes for longer than the lease @more', async () => {
+    ranks = await startSession({ ...SETTINGS, launcher: 'local', hosts: 'one:2,two:1', lease: 1 })
+    await ranks.run(({ state, world }) => (state['rank'] = world.rank))
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 3500)
+    expect(await ranks.run(({ state }) => state['rank'] as number)).to.deep.equal([0, 1, 2])
+  })
+
   it('runs functions on all ranks, which keep their state, also after errors, until a rank dies', async () => {
     ranks = await startSession(SETTINGS)
     expect(ranks.size).to.equal(3)

@@ -90,6 +90,10 @@ export function hostOf(endpoint: string): string {
   return /^tcp:\/\/\[?([^\]]*?)\]?:\d+$/.exec(endpoint)?.[1] ?? ''
 }
 
+export function portOf(endpoint: string): number {
+  return Number(/\d+$/.exec(endpoint)?.[0])
+}
+
 /** Where to listen for processes of this host alone. Linux keeps names that begin with @ in memory, so nothing stays in the file system. */
 export function onThisHost(): string[] {
   return [process.platform === 'linux' ? `ipc://@zmpi-${randomBytes(16).toString('hex')}` : anyPort('127.0.0.1')]

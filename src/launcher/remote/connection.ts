@@ -1,9 +1,10 @@
 /** The connections between a launcher and its agents, over ZeroMQ: the launcher listens, and each agent connects once. */
+import { connect } from 'node:net'
 import { Readable, Writable } from 'node:stream'
 import { promises } from 'node:timers'
 import type { Keys, Protection } from '../../transport/zeromq/keys.ts'
 import { Hub, Spoke } from '../../transport/zeromq/sockets.ts'
-import { hostOf } from './addresses.ts'
+import { hostOf, portOf } from './addresses.ts'
 import { Heartbeat, HeartbeatEcho, Lease, decode, encode } from '../../protocol/agents.ts'
 import type { AgentStart, Order, Received, Report, StreamMessage } from '../../protocol/agents.ts'
 
@@ -37,7 +38,7 @@ export class AgentConnections {
     const host = hostOf(endpoint)
     if (host === '') return { endpoint, heartbeatPort: 0 }
     // If the user allows some ports only, UDP has the same one as TCP.
-    const port = /-\d+$/.test(address) ? Number(/\d+$/.exec(endpoint)?.[0]) : 0
+    const port = /-\d+$/.test(address) ? portOf(endpoint) : 0
     const echo = new HeartbeatEcho(host, port, this.#secret, this.#beaten)
     this.#echoes.push(echo)
     return { endpoint, heartbeatPort: await echo.port() }
@@ -77,7 +78,8 @@ export class AgentConnections {
   }
 }
 
-interface LauncherConnectionOptions extends Pick<AgentStart, 'endpoint' | 'lease'> {
+interface LauncherConnectionOptions
+  extends Pick<AgentStart, 'endpoint' | 'lease'>, Partial<Pick<AgentStart, 'isEmbedded'>> {
   readonly name: string
   readonly keys: Pick<Keys, 'publicKey'> | 'none'
   /** Called when the connection has ended without `close`, or cannot be made. */
@@ -90,6 +92,8 @@ export class LauncherConnection {
   readonly #spoke: Spoke
   #lease: Lease | undefined
   #heartbeat: Heartbeat | undefined
+  /** Beats since the launcher's last message. */
+  #unanswered = 0
   #isClosed = false
 
   constructor(options: LauncherConnectionOptions) {
@@ -108,12 +112,13 @@ export class LauncherConnection {
   async receive(): Promise<Received<Order>> {
     const received = decode<Order>(await this.#spoke.receive())
     this.#lease?.heard()
+    this.#unanswered = 0
     return received
   }
 
   /** From now on both sides show that they live. `lost`: the launcher has been silent for longer than the lease. */
   keepAlive(seconds: number, heartbeatPort: number, secret: string, lost: (seconds: number) => void): void {
-    const { name, endpoint } = this.#options
+    const { name, endpoint, isEmbedded } = this.#options
     const heartbeat = new Heartbeat(hostOf(endpoint), heartbeatPort, name, secret, () => this.#lease?.sensed())
     this.#heartbeat = heartbeat
     this.#lease = new Lease({
@@ -121,8 +126,20 @@ export class LauncherConnection {
       beat: () => {
         this.send({ type: 'beat' })
         heartbeat.beat()
+        if (isEmbedded === true && ++this.#unanswered > 2) this.#probe(seconds)
       },
       lost,
+    })
+  }
+
+  /** A program that computes sends nothing. But its port accepts connections for as long as it lives and can be reached. */
+  #probe(seconds: number): void {
+    const { endpoint } = this.#options
+    const socket = connect({ host: hostOf(endpoint), port: portOf(endpoint), timeout: seconds * 1000 }).unref()
+    socket.on('error', () => {}).on('timeout', () => socket.destroy())
+    socket.on('connect', () => {
+      this.#lease?.heard()
+      socket.destroy()
     })
   }
 

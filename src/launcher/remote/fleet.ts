@@ -45,6 +45,8 @@ export interface FleetOptions {
   readonly lease: number
   /** The job does not keep this process alive. */
   readonly isBackground: boolean
+  /** See `AgentStart`. */
+  readonly isEmbedded: boolean
   readonly reaper: Reaper
   readonly createLocal: (network: Network | undefined, events: AgentEvents) => Agent
   readonly log: Logger
@@ -186,14 +188,14 @@ export class Fleet implements Agent {
 
   /** Starts the agents of these hosts by one command. Resolves when they have connected, or with why they cannot be used. */
   async #connect(hosts: readonly Host[]): Promise<readonly Failure[]> {
-    const { starter, startLimit, log, reaper, lease } = this.#options
+    const { starter, startLimit, log, reaper, lease, isEmbedded } = this.#options
     const greetings = hosts.map(async (host) => this.#hosts.get(nameOf(host))?.greeted)
     const connected = Promise.all(greetings).then(() => 'connected' as const)
     try {
       // They are on one network.
       const listener = await this.#listen(await this.#addressTowards(hosts[0] as Host))
       const command = await starter.command(hosts)
-      const input: AgentStart = { protocol: PROTOCOL, version, ...listener, keys: this.#keys, lease }
+      const input: AgentStart = { protocol: PROTOCOL, version, ...listener, keys: this.#keys, lease, isEmbedded }
       const deadline = performance.now() + startLimit * 1000
       for (let attempt = 1; this.#state === 'starting'; attempt++) {
         log.info({ command, ...listener }, 'starting agents')
