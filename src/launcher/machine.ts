@@ -16,7 +16,8 @@ import { outputNow } from './spawn.ts'
 export interface Machine {
   readonly name: string
   readonly user: string
-  readonly addresses: readonly string[]
+  /** Undefined if the system hides them, as systemd does from a service without AF_NETLINK. */
+  readonly addresses: readonly string[] | undefined
   /** How many processes run at once: the cores that this process may use, or as many as its processor time is worth. */
   readonly parallelism: number
   readonly cores: readonly number[]
@@ -37,12 +38,11 @@ export function thisMachine(): Machine {
   }
 }
 
-/** None if the system hides them, as systemd does from a service without AF_NETLINK. A job on one host needs none. */
-function ownAddresses(): string[] {
+function ownAddresses(): string[] | undefined {
   try {
     return Object.values(networkInterfaces()).flatMap((list) => (list ?? []).map(({ address }) => address))
   } catch (error) {
-    if (Math.abs((error as NodeJS.ErrnoException).errno ?? 0) !== constants.errno.EMFILE) return []
+    if (Math.abs((error as NodeJS.ErrnoException).errno ?? 0) !== constants.errno.EMFILE) return undefined
     throw new UsageError(
       'this process has no free descriptor to start ranks with: close files or sockets, or raise the limit (ulimit -n)',
     )
@@ -71,7 +71,7 @@ function isThisMachine({ name, user }: HostEntry, machine: Machine, addressesOf:
   const own = machine.name.toLowerCase()
   const [first] = own.split('.')
   const isOwn = (address: string): boolean =>
-    /^127(\.\d{1,3}){3}$|^::1$/.test(address) || machine.addresses.includes(address)
+    /^127(\.\d{1,3}){3}$|^::1$/.test(address) || machine.addresses?.includes(address) === true
   if (['localhost', own, first].includes(lower) || isOwn(lower)) return true
   // A full name, as `pod.service.namespace.svc`. Another machine may have the same first name in another domain.
   return lower.split('.')[0] === first && addressesOf(lower).some(isOwn)

@@ -49,6 +49,11 @@ export function planJob(
     throw new UsageError(`--stdin ${options.stdin}: must be a rank from 0 to ${size - 1}, all or none`)
   if (isWindows && mapping.placements.some(({ host }) => !host.isLocal))
     throw new UsageError('on Windows, all ranks run on this machine: leave out other hosts, or use WSL')
+  // ZeroMQ would abort this process when it binds a port.
+  if (machine.addresses === undefined && mapping.placements.some(({ host }) => !host.isLocal))
+    throw new UsageError(
+      'the system hides its network interfaces from this process, so it cannot use other hosts: allow netlink (systemd: add AF_NETLINK to RestrictAddressFamilies)',
+    )
   const programs = options.applications.map((application, index, all) =>
     resolveProgram(application, environment, colonHint(all[index - 1]?.program)),
   )

@@ -317,6 +317,7 @@ const rules: Record<string, () => Promise<void>> = {
       environment: { NODE_OPTIONS: `--import=data:text/javascript,${hiding}` },
     })
     equal(await pool.tasks.same(1), 1)
+    await rejects(start({ launcher: 'local', hosts: 'other' }), { code: 'ERR_LAUNCH', message: /allow netlink/ })
   },
 
   async 'says so if the program has no free descriptor'() {
