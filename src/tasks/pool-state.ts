@@ -38,7 +38,7 @@ export function shareWithPool(id: number, isReplacement: boolean): void {
     }
     // The pool's process cannot keep an array for another host. The first ranks can make it, if they are all on that host.
     if (isSpread && parts.bytes !== undefined) {
-      if (!isReplacement) return undefined
+      if (!isReplacement || world.size === 1) return undefined
       throw new Error(
         `a new rank cannot get ${call} from a pool on another host; start the pool on the host of its ranks`,
       )

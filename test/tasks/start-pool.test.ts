@@ -113,8 +113,20 @@ describe('a pool that a program starts', function () {
     expect((await inShell('"$@"', 'replacing.js', 'hosts')).stdout).to.equal('done\n')
   })
 
-  it('gives one array to ranks that are all on one other host @more', async () => {
-    expect((await inShell('"$@"', 'replacing.js', 'array')).stdout).to.equal('done\n')
+  /** Runs a program until its pool has failed to replace a rank. Returns its stderr. */
+  async function untilRefusal(...words: string[]): Promise<string> {
+    const env = { ...process.env, TMPDIR: directory, XDG_RUNTIME_DIR: undefined }
+    const child = spawn(process.execPath, words, { env })
+    let said = ''
+    for await (const piece of child.stderr.setEncoding('utf8') as AsyncIterable<string>)
+      if (/could not be replaced.*\n/.test((said += piece))) break
+    child.kill()
+    return said
+  }
+
+  it('gives one array to ranks that are all on one other host, and no other one to a new rank @more', async () => {
+    const said = await untilRefusal(program('replacing.js'), 'array')
+    expect(said).to.include('a new rank cannot get sharedArray(Int32Array, 1) from a pool on another host')
   })
 
   it('says so if its working directory is gone, and goes on when it is back @more', async () => {
@@ -129,12 +141,7 @@ describe('a pool that a program starts', function () {
       cpSync(own(path), at(`node_modules/zmpi/${path}`), { recursive: true })
     symlinkSync(own('node_modules'), at('node_modules/zmpi/node_modules'))
     cpSync(own('test/tasks/programs/upgrades.mjs'), at('main.mjs'))
-    const env = { ...process.env, TMPDIR: directory, XDG_RUNTIME_DIR: undefined }
-    const child = spawn(process.execPath, [at('main.mjs'), 'start'], { env })
-    let said = ''
-    for await (const piece of child.stderr.setEncoding('utf8') as AsyncIterable<string>)
-      if ((said += piece).includes('could not be replaced')) break
-    child.kill()
+    const said = await untilRefusal(at('main.mjs'), 'start')
     rmSync(at(''), { recursive: true })
     expect(said).to.match(/zmpi 99\.0\.0 was installed while a pool of zmpi [\d.]+ ran; restart its program/)
   })

@@ -71,6 +71,9 @@ const rules: Record<string, () => Promise<void>> = {
   async array() {
     await using pool = await start({ launcher: 'local', hosts: 'one:2', environment: { HAS_ARRAY: '1' } })
     equal(new Set(await times(10, pool.tasks.add)).size, 10)
+    // The test ends this program when the pool has said why no new rank comes.
+    await rejects(pool.tasks.exit(), { code: 'ERR_RANK_FAILED' })
+    await pause(1e6)
   },
 
   async directory() {
