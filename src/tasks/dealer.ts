@@ -6,7 +6,8 @@
  * together.
  *
  * No call waits at a worker while another one is free. A worker gets a work when it has a free place. If it runs several tasks at once, it
- * gets the next one when the latest one has returned a promise, because a task that computes would keep the next one from starting.
+ * gets the next one when the latest one has returned a promise, because a task that computes would keep the next one from starting. A
+ * worker may also compute unnoticed: in a task after an `await`, or in a timer. Then it is late, and other workers get its works.
  *
  * If workers share a `CallQueue` with the dealer, the next calls wait there, and these workers take them themselves: see `Takers`.
  */
@@ -29,8 +30,12 @@ const [QUEUED, QUEUE_TIME] = [2, 1]
 const FILL_TIME = 10
 /** Milliseconds that a task has to end after it was given up. */
 const GRACE = 250
-/** A worker with such a task and others is asked every so many milliseconds whether it reacts, and has to answer one of so many times. */
+/** Milliseconds between two checks whether workers are late. */
+const CHECK_TIME = 10
+/** A worker that is blocked, or has a given-up task and others, is asked every so many milliseconds whether it reacts, and has to answer one of so many times. */
 const [STEP, STEPS] = [1000, 5]
+const SILENT = `did not react for ${(STEPS * STEP) / 1000} s`
+const BLOCKED = `${SILENT}, although it runs no task; look for a timer or a callback that computes. The pool replaces the rank as soon as a waiting call is given up`
 
 export class Dealer {
   /** The last of them has got the latest work. */
@@ -52,6 +57,7 @@ export class Dealer {
   readonly #changes: (() => void)[] = []
   #isDealing = false
   #isDealingSoon = false
+  #willCheck = false
   /** Milliseconds that uncopied arguments have taken in this turn of the event loop. */
   #fillTime = 0
   /** Calls and items. */
@@ -185,6 +191,35 @@ export class Dealer {
       if (takers.spread(!hasMaps && this.#again.size === 0, isOffered)) this.#dealSoon()
     }
     this.#isDealing = false
+    if (!this.#willCheck) this.#checkSoon()
+  }
+
+  #checkSoon(): void {
+    for (const state of this.#workers.values()) this.#willCheck ||= state.hasOffer && !state.isLate
+    if (this.#willCheck) setTimeout(this.#check, CHECK_TIME).unref()
+  }
+
+  /** Finds the workers that are late. */
+  readonly #check = (): void => {
+    this.#willCheck = false
+    this.#takers?.sweep()
+    for (const state of this.#workers.values()) {
+      if (!state.hasOffer || state.isLate) continue
+      state.missed++
+      if (state.isLate && this.#workers.size > 1) this.#withdraw(state)
+      if (state.isBlocked) this.#watch(state)
+    }
+    this.#deal()
+  }
+
+  /** Takes the latest work back from a worker, if that has not begun it. */
+  #withdraw(state: WorkerState): void {
+    const { sent, worker } = state
+    if (sent === undefined || worker.withdraw?.() !== true) return
+    sent.withdrawals++
+    state.works.delete(sent.id)
+    state.endStart(sent)
+    this.#release(sent)
   }
 
   /** Deals again when the program has made all the calls that it makes at once. */
@@ -317,8 +352,9 @@ export class Dealer {
     work.id = ++this.#latestId
     this.#takers?.forgetVacancy(state)
     const piece = { task, isCall, items: done === 0 ? items : items.slice(done) }
+    const mayCompute = state.works.size > 0 && this.#workers.size > 1
     try {
-      state.worker.send(work.id, encoded === undefined ? piece : { ...piece, encoded }, isLimited)
+      state.worker.send(work.id, encoded === undefined ? piece : { ...piece, encoded }, isLimited, mayCompute)
     } catch (error) {
       return this.#refuse(work, error)
     }
@@ -356,7 +392,7 @@ export class Dealer {
   }
 
   ready(worker: Worker, { awaiting, unused, isFull }: Readiness): void {
-    const state = this.heard(worker)
+    const state = this.#heard(worker)
     if (state === undefined) return
     this.#takers?.sweep()
     for (const id of awaiting) {
@@ -369,15 +405,21 @@ export class Dealer {
     this.#deal()
   }
 
-  heard(worker: Worker): WorkerState | undefined {
+  #heard(worker: Worker): WorkerState | undefined {
     const state = this.#workers.get(worker)
-    if (state !== undefined) state.unanswered = 0
+    state?.hear()
     return state
+  }
+
+  /** The worker has answered a question, or has found that its piece was withdrawn. */
+  reacted(worker: Worker): void {
+    this.#heard(worker)
+    this.#deal()
   }
 
   replied(worker: Worker, id: number, reply: Reply): void {
     const { results, time, thrown, isLast, isFull = false, takesNext = false } = reply
-    const state = this.heard(worker)
+    const state = this.#heard(worker)
     if (state?.works.has(id) === false) this.#takers?.sweep()
     const work = state?.works.get(id)
     if (state === undefined || work === undefined) return
@@ -425,23 +467,31 @@ export class Dealer {
   /** A map is over. Its items that have not started never do. */
   drop(source: Source): void {
     for (const work of this.#again) if (work.source === source) this.giveUp(work)
-    for (const { worker, works } of this.#workers.values())
-      for (const work of works.values()) {
+    for (const state of this.#workers.values()) {
+      if (state.sent?.source === source) this.#withdraw(state)
+      for (const work of state.works.values()) {
         if (work.source !== source) continue
-        if (work.items.length - work.done > 1) worker.leave?.(work.id)
+        if (work.items.length - work.done > 1) state.worker.leave?.(work.id)
         // It does not keep the program alive.
         work.timer?.unref()
       }
+    }
   }
 
   /** Nobody waits for the work any more. If it still runs a little later, its worker is replaced. */
   giveUp(work: Work): void {
-    const { isOver } = work
     this.#again.delete(work)
-    if (work.wasQueued && !isOver) this.#takers?.withdraw(work)
-    const { worker } = work
+    if (work.isOver) return
+    if (work.wasQueued) this.#takers?.withdraw(work)
     this.#abandon(work)
-    if (worker?.end === undefined || isOver) return
+    for (const state of this.#workers.values()) {
+      if (state.sent === work) this.#withdraw(state)
+      if (!state.isBlocked || work.worker !== undefined || !work.isLimited) continue
+      state.hasCostWork = true
+      this.#watch(state)
+    }
+    const { worker } = work
+    if (worker?.end === undefined) return
     const check = (): void => {
       const state = this.#workers.get(worker)
       if (state === undefined || work.worker !== worker) return
@@ -465,24 +515,29 @@ export class Dealer {
     else if (overdue > 0) this.#watch(state)
   }
 
-  /** A worker that computes and never ends keeps its other tasks waiting. */
+  /** A worker that computes for ever keeps other tasks waiting. It is ended only after a work was given up, as it may do something useful. */
   #watch(state: WorkerState): void {
     if (state.watch !== undefined) return
     const ask = (): void => {
-      if (state.overdue === 0) {
+      const { worker, overdue, isBlocked, unanswered } = state
+      if (overdue === 0 && !isBlocked) {
         clearInterval(state.watch)
         state.watch = undefined
-      } else if (state.unanswered++ < STEPS) state.worker.ask?.()
-      else this.#end(state, `did not react for ${(STEPS * STEP) / 1000} s`)
+        return
+      }
+      state.unanswered++
+      if (unanswered < STEPS) return worker.ask?.()
+      if (unanswered === STEPS && isBlocked) worker.warn?.(BLOCKED)
+      if (overdue > 0 || state.hasCostWork) this.#end(state, SILENT)
     }
     state.unanswered = 0
     state.watch = setInterval(ask, STEP).unref()
     ask()
   }
 
-  #end({ worker, overdue }: WorkerState, how: string): void {
+  #end({ worker, overdue, isBlocked }: WorkerState, how: string): void {
     this.died(worker, how)
-    worker.end?.(overdue > 0)
+    worker.end?.(overdue > 0 || isBlocked)
   }
 
   /** @param hasBegun false if it is known that it had not begun the work that was sent last */

@@ -34,6 +34,7 @@ export const Topic = Object.freeze({
   ready: 8,
   /** To a rank: answer that you react. */
   ask: 9,
+  /** From a rank: the answer. It also follows a piece that was withdrawn. */
   reacts: 10,
   end: 11,
   /** From a rank: it has the module. [; a `Loaded`] */
@@ -71,8 +72,9 @@ export function writeTo(socket: Socket, bytes: Buffer, length = bytes.length): b
 
 /** Five numbers: kind, id, number, and of the value its type and the bytes that follow. A type below 0 is the room of the value, negated. */
 const HEAD_BYTES = 40
-/** The first word of the file's table holds the state of the latest piece. */
-const [SENT, BEGUN, WITHDRAWN] = [0, 1, 2]
+/** This word of the file's table tells which piece the rank may begin, or is 0. The side that clears it gets the piece. */
+const SENT = 0
+const markOf = (id: number): number => (id % 2 ** 30) + 1
 /** This word of the table is 1 when the pool has opened the file, too. It may fail to, for example if it has no free descriptor. */
 const IS_OPEN = 1
 
@@ -107,18 +109,26 @@ export class PoolConnection {
     if (this.#file !== undefined) this.#file.table.words[IS_OPEN] = 1
   }
 
-  /** The rank is about to begin the latest piece. Returns false if the pool has withdrawn it. */
-  begin(): boolean {
-    return this.#mark(BEGUN) !== WITHDRAWN
+  /** The table of the file, if both sides have that open. */
+  get #words(): Int32Array | undefined {
+    const words = this.#file?.table.words
+    return words?.[IS_OPEN] === 1 ? words : undefined
+  }
+
+  get canWithdraw(): boolean {
+    return this.#words !== undefined
+  }
+
+  /** The rank is about to begin a piece. Returns false if the pool has withdrawn it. */
+  begin(id: number): boolean {
+    const words = this.#words
+    return words === undefined || Atomics.compareExchange(words, SENT, markOf(id), 0) === markOf(id)
   }
 
   /** The pool takes the latest piece back. Returns false if the rank has begun it, or if there is no file that tells. */
   withdraw(): boolean {
-    return this.#mark(WITHDRAWN) === SENT
-  }
-
-  #mark(state: number): number | undefined {
-    return this.#file && Atomics.exchange(this.#file.table.words, 0, state)
+    const words = this.#words
+    return words !== undefined && Atomics.exchange(words, SENT, 0) !== 0
   }
 
   /** Throws when a message cannot carry the value. */
@@ -128,9 +138,10 @@ export class PoolConnection {
 
   sendRecord(kind: number, id: number, number: number, record: Encoded): void {
     const { type, length, pieces } = record
-    const isForFile = length >= LARGE && kind <= Topic.last && this.#file?.table.words[IS_OPEN] === 1
+    const words = this.#words
+    const isForFile = length >= LARGE && kind <= Topic.last && words !== undefined
     const room = isForFile ? this.#file?.store(record) : undefined
-    if (kind <= Topic.items) this.#mark(SENT)
+    if (kind <= Topic.items && words !== undefined) Atomics.store(words, SENT, markOf(id))
     const size = room === undefined ? length - RECORD_HEAD : 0
     const bytes = HEAD_BYTES + size > LARGE ? Buffer.allocUnsafeSlow(HEAD_BYTES + size) : this.#bytes
     let at = 0

@@ -19,6 +19,7 @@ import { PoolState } from './pool-state.ts'
 import { checkSettings, createRemotes, POOL_OPTIONS, type PoolOptions, type Remotes } from './remotes.ts'
 import { RoomFile } from './rooms.ts'
 import { reviveThrown, type Thrown } from './thrown.ts'
+import { encodeRecord, packItem } from './values.ts'
 import type { Piece, Readiness, Reply, Worker } from './work.ts'
 
 type Launching = Omit<LaunchSettings, 'program' | 'arguments' | 'input' | 'stdin' | 'signal' | 'timeout'>
@@ -54,6 +55,8 @@ const [LOADING, PATIENCE] = [25_000, 4]
 const GRACE = 250
 /** Seconds from SIGTERM to SIGKILL after a task was given up. Many libraries listen to SIGTERM, but no listener runs while a task computes. */
 const STUCK_GRACE = 1
+/** For so many milliseconds after a message of a rank, the pool assumes that the rank does not compute. */
+const FRESH = 1
 /** Service managers signal all processes of a service, unless they are told otherwise. */
 const STOPPED =
   ' while the pool finished its calls; send that signal to this program alone (systemd: KillMode=mixed, pm2: --no-treekill)'
@@ -205,6 +208,9 @@ class RankProcess implements Worker {
   /** Bytes for a rank that has not connected. If it is on another host, it asks for them. */
   readonly #unsent: Buffer[] = []
   #answer: ((bytes: Enclosure) => void) | undefined
+  /** Sends a piece that waits for the rank's answer, because the pool could not withdraw it from the rank. */
+  #sendHeld: (() => void) | undefined
+  #heardAt = 0
   /** Its latest order was a piece. */
   #hasNewPiece = false
   /** It has ended without reading all. */
@@ -239,13 +245,20 @@ class RankProcess implements Worker {
       .unref()
   }
 
-  send(id: number, { task, isCall, items, encoded }: Piece): void {
+  send(id: number, { task, isCall, items, encoded }: Piece, _isLimited: boolean, mayCompute: boolean): void {
     const number = this.tasks?.indexOf(task) ?? -1
     if (number < 0)
       throw new Error(`${this.name} has no task ${task}, because the module has changed since the pool started`)
-    if (encoded !== undefined) this.connection.sendRecord(Topic.call, id, number, encoded)
-    else this.connection.send(isCall ? Topic.call : Topic.items, id, number, isCall ? items[0] : items)
-    this.#hasNewPiece = true
+    const isHeld = mayCompute && !this.connection.canWithdraw && performance.now() - this.#heardAt > FRESH
+    const record = encoded ?? (isHeld ? packItem : encodeRecord)(isCall ? items[0] : items)
+    const send = (): void => {
+      this.#sendHeld = undefined
+      this.connection.sendRecord(isCall ? Topic.call : Topic.items, id, number, record)
+      this.#hasNewPiece = true
+    }
+    if (!isHeld) return send()
+    this.#sendHeld = send
+    this.ask()
   }
 
   permit(count: number): void {
@@ -253,7 +266,9 @@ class RankProcess implements Worker {
   }
 
   withdraw(): boolean {
-    return this.connection.withdraw()
+    const isHeld = this.#sendHeld !== undefined
+    this.#sendHeld = undefined
+    return isHeld || this.connection.withdraw()
   }
 
   leave(id: number): void {
@@ -262,6 +277,10 @@ class RankProcess implements Worker {
 
   ask(): void {
     this.#tell(Topic.ask)
+  }
+
+  warn(text: string): void {
+    this.#pool.say(`${this.name} ${text}`)
   }
 
   /** It ends by itself, unless it computes. */
@@ -297,6 +316,7 @@ class RankProcess implements Worker {
 
   #hear(kind: number, id: number, number: number, value: unknown): void {
     const { dealer, file } = this.#pool
+    if (this.places > 1) this.#heardAt = performance.now()
     switch (kind) {
       case Topic.result:
       case Topic.resultAndNext: {
@@ -309,7 +329,8 @@ class RankProcess implements Worker {
       case Topic.ready:
         return dealer.ready(this, value as Readiness)
       case Topic.reacts:
-        return void dealer.heard(this)
+        this.#sendHeld?.()
+        return dealer.reacted(this)
       case Topic.loaded: {
         // It comes too late: another attempt has taken its place.
         if (this.isEnded) return
@@ -385,7 +406,7 @@ class RankPool {
     this.#size = plan.size
     this.#isSilent = isSilent
     this.dealer = new Dealer([], this.#alive)
-    this.#state = new PoolState(plan.isSpread, plan.size, this.#say)
+    this.#state = new PoolState(plan.isSpread, plan.size, this.say)
   }
 
   get state() {
@@ -497,15 +518,15 @@ class RankPool {
     this.dealer.died(lost, how, hasBegun)
     lost.connection.close()
     const isStopped = this.#isFinishing && /SIGTERM|SIGINT/.test(how)
-    if (!lost.isEnded) this.#say(`${lost.name} ${how}${isStopped ? STOPPED : '; another rank takes its place'}`)
+    if (!lost.isEnded) this.say(`${lost.name} ${how}${isStopped ? STOPPED : '; another rank takes its place'}`)
     await replace(
       async () => void (await this.#launch(rank)),
       () => this.#closed !== undefined,
-      (text) => this.#say(`rank ${rank} could not be replaced, and the pool tries again: ${text}`),
+      (text) => this.say(`rank ${rank} could not be replaced, and the pool tries again: ${text}`),
     )
   }
 
-  readonly #say = (text: string): void => {
+  readonly say = (text: string): void => {
     if (!this.#isSilent) tryWrite(process.stderr, `zmpi: ${text}\n`)
   }
 

@@ -18,6 +18,7 @@ export class Takers {
     this.#onTaken = (work, rank) => {
       const state = this.#states.get(rank)
       if (state === undefined) return onLost(work, rank)
+      state.hear()
       state.permits--
       state.begin(work)
     }
@@ -68,7 +69,8 @@ export class Takers {
   get needWorker(): boolean {
     let uncovered = this.queue.size
     if (uncovered === 0) return false
-    for (const { permits, starting } of this.#states.values()) if (permits > 0 && starting.size === 0) uncovered--
+    for (const { permits, starting, isLate } of this.#states.values())
+      if (permits > 0 && starting.size === 0 && !isLate) uncovered--
     return uncovered > 0
   }
 
@@ -100,7 +102,7 @@ export class Takers {
     let surplus = isAllowed ? queue.size : 0
     let free = 0
     for (const state of this.#states.values()) {
-      surplus -= Math.max(0, state.permits)
+      if (!state.isLate) surplus -= Math.max(0, state.permits)
       free += state.unreserved
     }
     const isHeldBack = isGrowing && surplus > 0 && surplus < free

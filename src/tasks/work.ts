@@ -51,20 +51,26 @@ export interface Worker {
    * Gives it a piece. Throws when a message cannot carry the items.
    * @param id the number of the piece in its pool, from 1 on
    * @param isLimited the piece may be given up
+   * @param mayCompute it has other tasks, which may have gone on to compute. Then another worker shall get the piece
    */
-  send(id: number, piece: Piece, isLimited: boolean): void
-  /** Takes its latest piece back. Returns false if the worker has begun it, or may have. */
+  send(id: number, piece: Piece, isLimited: boolean, mayCompute: boolean): void
+  /** Takes its latest piece back, and a sign of life will follow. Returns false if the worker has begun the piece, or may have. */
   withdraw?(): boolean
   /** Nobody needs the items of the piece that have not started. */
   leave?(id: number): void
   /** Asks for a sign of life, which `heard` gets. */
   ask?(): void
+  /** Tells the user about it. The text follows its name. */
+  warn?(text: string): void
   /**
    * Ends it, and replaces it. Without that, a task that was given up keeps its worker.
-   * @param isStuck such a task still runs there
+   * @param isStuck such a task still runs there, or the worker is blocked
    */
   end?(isStuck: boolean): void
 }
+
+/** A worker is late after so many checks. The first one may come at once. */
+const CHECKS = 2
 
 /** The dealer keeps one for each worker: its works, its permits and its signs of life. */
 export class WorkerState {
@@ -80,10 +86,36 @@ export class WorkerState {
   isClosing = false
   /** Questions since the latest sign of life. */
   unanswered = 0
+  /** Checks since then at which it had an offer. */
+  missed = 0
+  /** Since then, a waiting work was given up while this worker was blocked. */
+  hasCostWork = false
   watch: NodeJS.Timeout | undefined
 
   constructor(worker: Worker) {
     this.worker = worker
+  }
+
+  /** It has given a sign of life. */
+  hear(): void {
+    this.unanswered = 0
+    this.missed = 0
+    this.hasCostWork = false
+  }
+
+  /** It has a permit, or a work that it may not have begun. */
+  get hasOffer(): boolean {
+    return this.permits > 0 || (this.sent !== undefined && this.worker.withdraw !== undefined)
+  }
+
+  /** It has not reacted to an offer, so it computes. Workers get more time for a work that others were late for, or none might get it. */
+  get isLate(): boolean {
+    return this.missed >= CHECKS << (this.sent?.withdrawals ?? 0)
+  }
+
+  /** It computes, but in no task: in a timer, for example. */
+  get isBlocked(): boolean {
+    return this.works.size === 0 && this.isLate
   }
 
   /** Tasks that it may begin, with or without the permits that it has. */
@@ -93,12 +125,12 @@ export class WorkerState {
 
   /** It can begin a task at once. */
   get isReady(): boolean {
-    return this.room > 0 && this.permits === 0 && this.starting.size === 0
+    return this.room > 0 && this.permits === 0 && this.starting.size === 0 && !this.isLate
   }
 
   /** Not while a work is on its way to it, which a later call would pass. */
   get takesPermits(): boolean {
-    return !this.isClosing && this.sent === undefined
+    return !this.isClosing && this.sent === undefined && !this.isLate
   }
 
   /** Its places that are taken or reserved. */
@@ -189,6 +221,8 @@ export class Work {
   id = 0
   done = 0
   deaths = 0
+  /** How often it was taken back from a worker. */
+  withdrawals = 0
   /** It was put into the queue, which has a copy of its arguments. */
   wasQueued = false
   /** Nobody waits for it any more. It is counted as failed. */

@@ -163,7 +163,12 @@ function onMessage(kind: number, id: number, number: number, value: () => unknow
     // Exit listeners run, and Node writes coverage and profiles. SIGTERM comes if this process computes.
     process.on('SIGTERM', () => {})
     process.exit()
-  } else if (connection.begin()) onPiece(kind === Topic.call, id, number, value())
+  } else if (connection.begin(id)) onPiece(kind === Topic.call, id, number, value())
+  else {
+    // Reading the value frees its room.
+    value()
+    connection.send(Topic.reacts)
+  }
 }
 
 function onPiece(isCall: boolean, id: number, task: number, value: unknown): void {

@@ -61,6 +61,20 @@ describe('a pool that a program starts', function () {
       expect(await stderr).not.to.match(/\(node:\d+\)/)
     })
 
+  for (const [how, where] of [
+    ['timer', 'in a timer'],
+    ['await', 'after an await'],
+    ['hosts', 'after an await on another host'],
+  ] as const)
+    it(`lets nothing wait for a rank that computes ${where} @more`, async () => {
+      expect((await inShell('"$@"', 'late-ranks.js', how)).stdout).to.equal('done\n')
+    })
+
+  it('replaces a rank whose timer computes for ever, after a call was given up @more', async () => {
+    const { stderr } = await inShell('"$@"', 'late-ranks.js', 'endless')
+    expect(stderr).to.match(/^zmpi: rank 0 did not react for 5 s, although it runs no task; look for a timer/)
+  })
+
   for (const rule of [
     'gives up what takes too long',
     'replaces a rank whose endless task keeps its listener of SIGTERM from running @more',

@@ -21,6 +21,9 @@ class FakeWorker implements Worker {
   isAsked = false
   /** Milliseconds that each piece takes. */
   time = 100
+  /** It begins no piece, so the dealer can take the latest one back. */
+  isComputing = false
+  readonly warnings: string[] = []
 
   constructor(dealer: Dealer, name: string, places = 1, taker?: number) {
     this.dealer = dealer
@@ -36,6 +39,14 @@ class FakeWorker implements Worker {
 
   send(id: number, piece: Piece): void {
     this.pieces.set(id, piece)
+  }
+
+  withdraw(): boolean {
+    return this.isComputing && this.pieces.delete([...this.pieces.keys()].at(-1) ?? 0)
+  }
+
+  warn(text: string): void {
+    this.warnings.push(text)
   }
 
   /** The tasks of its pieces have returned promises. */
@@ -471,6 +482,109 @@ describe('the dealer of a pool', () => {
       await setImmediate()
     }
 
+    /** A timer that a timer has set does not run in the same tick. */
+    const passInSteps = async (milliseconds: number): Promise<void> => {
+      for (let passed = 0; passed < milliseconds; passed += 10) await pass(10)
+    }
+    const takersOf = (...places: readonly number[]): Taker[] => {
+      const rooms = new FakeRooms()
+      dealer.queue = new CallQueue(rooms, TASKS)
+      return places.map((count, rank) => new Taker(dealer, rooms, rank, count))
+    }
+
+    it('gives a call to another worker if the first one does not take it, and later calls at once', async () => {
+      const { task } = tasksOf(dealer)
+      const [free, late] = takersOf(1, 1) as [Taker, Taker]
+      void task(1)
+      expect([free.permits, late.permits]).to.deep.equal([0, 1])
+      await passInSteps(20)
+      expect(free.runAll()).to.deep.equal([1])
+      void task(2)
+      expect(free.runAll()).to.deep.equal([2])
+      late.giveBack()
+      void Promise.all([task(3), task(4)])
+      expect([free.take(), late.take()]).to.deep.equal([3, 4])
+    })
+
+    it('takes items back from a worker that does not begin them, and uses it again when it reacts', async () => {
+      const { task } = tasksOf(dealer)
+      const [free, late] = [new FakeWorker(dealer, 'free'), new FakeWorker(dealer, 'late')]
+      late.isComputing = true
+      const results = task.map([1, 2, 3], { chunkSize: 1 })
+      await passInSteps(20)
+      free.answer()
+      expect([free.oldest?.items, late.oldest]).to.deep.equal([[1], undefined])
+      dealer.reacted(late)
+      expect(late.oldest?.items).to.deep.equal([3])
+      for (const worker of [free, late]) worker.answer()
+      expect(await results).to.deep.equal([1, 2, 3])
+    })
+
+    it('finds a worker for a call although all take long to react', async () => {
+      const { task } = tasksOf(dealer)
+      const workers = [new FakeWorker(dealer, 'rank 0'), new FakeWorker(dealer, 'rank 1')]
+      for (const worker of workers) worker.isComputing = true
+      void task(1)
+      for (let round = 0; round < 10; round++) {
+        await passInSteps(50)
+        for (const worker of workers) if (worker.pieces.size === 0) dealer.reacted(worker)
+      }
+      const holder = workers.find(({ pieces }) => pieces.size > 0)
+      const ids = [...(holder?.pieces.keys() ?? [])]
+      await passInSteps(50)
+      expect([...(holder?.pieces.keys() ?? [])])
+        .to.have.length(1)
+        .and.deep.equal(ids)
+    })
+
+    it('never starts what was given up or dropped before its worker had begun it', async () => {
+      const { task } = tasksOf(dealer)
+      const worker = new FakeWorker(dealer, 'rank 0')
+      worker.isComputing = true
+      const given = task.run([1], { timeout: 100 }).catch(String)
+      await passInSteps(100)
+      expect(await given).to.match(/it had not started$/)
+      dealer.reacted(worker)
+      const failing = (async function* () {
+        yield 2
+        throw new Error('no further item')
+      })()
+      const map = task.map(failing).catch(String)
+      await setImmediate()
+      expect(worker.oldest?.items).to.deep.equal([2])
+      // The map looks for its next item when a worker is free.
+      const other = new FakeWorker(dealer, 'rank 1')
+      expect(await map).to.equal('Error: no further item')
+      await passInSteps(300)
+      expect([worker.pieces.size, other.pieces.size, worker.isEnded]).to.deep.equal([0, 0, false])
+      expect(dealer.state).to.deep.equal({ ready: 2, running: 0, waiting: 0, done: 0, failed: 2 })
+    })
+
+    it('tells of a worker that is blocked without a task, and ends it only after a call was given up', async () => {
+      const { task } = tasksOf(dealer)
+      const [blocked] = takersOf(1) as [Taker]
+      void task(1)
+      await passInSteps(5000)
+      expect(blocked.warnings).to.deep.equal([])
+      await pass(60_000)
+      expect(blocked.warnings).to.have.length(1)
+      expect(blocked.isEnded).to.equal(false)
+      void task.run([2], { timeout: 10 }).catch(() => {})
+      await passInSteps(1010)
+      expect(blocked.isEnded).to.equal(true)
+    })
+
+    it('keeps a blocked worker that reacts within 5 s, although a call was given up', async () => {
+      const { task } = tasksOf(dealer)
+      const [blocked] = takersOf(1) as [Taker]
+      void task.run([1], { timeout: 100 }).catch(() => {})
+      await passInSteps(4000)
+      blocked.giveBack()
+      void task(2)
+      await passInSteps(7000)
+      expect(blocked.isEnded).to.equal(false)
+    })
+
     it('ends a worker whose task was given up, if it still runs 250 ms later', async () => {
       const { task } = tasksOf(dealer)
       const worker = new FakeWorker(dealer, 'rank 0')
@@ -496,7 +610,7 @@ describe('the dealer of a pool', () => {
       for (let second = 0; second < 20; second++) {
         expect(worker.isAsked).to.equal(true)
         worker.isAsked = false
-        dealer.heard(worker)
+        dealer.reacted(worker)
         await pass(1000)
       }
       await pass(3999)

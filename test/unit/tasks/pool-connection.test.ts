@@ -26,4 +26,17 @@ describe('the connection between a pool and a rank', () => {
       // Only Linux has such files.
       expect(streamed < result.length).to.equal(isOpen && offer !== undefined)
     })
+
+  it('lets a rank begin only the pieces that the pool has not withdrawn, also after later ones were sent', () => {
+    const ignore = (): void => {}
+    const [pool, rank] = [new PoolConnection(ignore, ignore), new PoolConnection(ignore, ignore)]
+    const offer = rank.createFile()
+    if (offer !== undefined) pool.openFile(offer)
+    pool.send(Topic.call, 1)
+    const isWithdrawn = pool.withdraw()
+    pool.send(Topic.call, 2)
+    const outcome = [isWithdrawn, rank.begin(1), rank.begin(2), pool.withdraw()]
+    for (const side of [pool, rank]) side.close()
+    expect(outcome).to.deep.equal([offer !== undefined, offer === undefined, true, false])
+  })
 })
