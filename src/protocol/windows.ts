@@ -68,7 +68,9 @@ function openPipe(path: string): number {
 
 /** The agent's end: accepts the ranks that call `connectToAgent`. */
 export function acceptRanks(path: string, accept: (socket: Socket, write?: Write) => void): Server {
-  if (!isWindows) return createServer((socket) => accept(socket)).listen(path)
+  // In a worker of node:cluster, the primary would listen otherwise.
+  const address = { path, exclusive: true }
+  if (!isWindows) return createServer((socket) => accept(socket)).listen(address)
   const messages = new Map<string, PassThrough>()
   const meet = (socket: Socket, greeting: Buffer): void => {
     const end = greeting.indexOf('\n')
@@ -89,7 +91,7 @@ export function acceptRanks(path: string, accept: (socket: Socket, write?: Write
     socket.on('error', () => {})
     socket.once('data', (greeting) => meet(socket, greeting))
   })
-  return server.listen(path)
+  return server.listen(address)
 }
 
 /** Tells the ranks of one host how they reach each other. On other systems they have sockets in the job's directory. */

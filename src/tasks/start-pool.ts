@@ -239,9 +239,10 @@ class RankProcess implements Worker {
       socket.on('data', (bytes) => this.connection.receive(bytes)).on('error', () => (this.#hasUnread = true))
       for (const bytes of this.#unsent.splice(0)) writeTo(socket, bytes)
     })
+    // In a worker of node:cluster, the primary would listen otherwise.
     this.#server
       .on('error', () => {})
-      .listen(address)
+      .listen({ path: address, exclusive: true })
       .unref()
   }
 
