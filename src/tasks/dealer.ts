@@ -540,11 +540,14 @@ export class Dealer {
     worker.end?.(overdue > 0 || isBlocked)
   }
 
-  /** @param hasBegun false if it is known that it had not begun the work that was sent last */
-  died(worker: Worker, how: string, hasBegun = true): void {
+  /**
+   * Returns true if the worker was running a task.
+   * @param hasBegun false if it is known that it had not begun the work that was sent last
+   */
+  died(worker: Worker, how: string, hasBegun = true): boolean {
     const state = this.#workers.get(worker)
     this.#takers?.remove(worker)
-    if (state === undefined) return
+    if (state === undefined) return false
     this.#workers.delete(worker)
     clearInterval(state.watch)
     const unbegun = !hasBegun || worker.withdraw?.() === true ? state.sent : undefined
@@ -552,6 +555,7 @@ export class Dealer {
       if (work === unbegun) this.#release(work)
       else this.#lose(work, `${worker.name} ${how}`)
     this.#deal()
+    return state.works.size > (unbegun === undefined ? 0 : 1)
   }
 
   /** The worker of a work has died. The work fails, or waits for another one. */

@@ -215,6 +215,7 @@ class RankProcess implements Worker {
   #hasNewPiece = false
   /** It has ended without reading all. */
   #hasUnread = false
+  hasReplied = false
   /** The pool has ended it. */
   isEnded = false
 
@@ -318,6 +319,7 @@ class RankProcess implements Worker {
   #hear(kind: number, id: number, number: number, value: unknown): void {
     const { dealer, file } = this.#pool
     if (this.places > 1) this.#heardAt = performance.now()
+    this.hasReplied ||= kind <= Topic.reply
     switch (kind) {
       case Topic.result:
       case Topic.resultAndNext: {
@@ -367,16 +369,22 @@ function endOf(how: string, cause?: unknown): MpiError {
   return new MpiError('ERR_LAUNCH', `the ranks of the pool have ended: ${how}`, facts)
 }
 
-/** Replaces a rank. A new attempt begins at least every 30 s. */
-export async function replace(start: () => Promise<void>, isClosed: () => boolean, say: (text: string) => void) {
-  for (let interval = SHORTEST; !isClosed(); interval = Math.min(2 * interval, LONGEST)) {
-    const pause = new Promise<void>((resolve) => void setTimeout(resolve, interval).unref())
-    try {
-      return await start()
-    } catch (error) {
-      if (!isClosed()) say((error as Error).message)
+/** The attempts to replace a rank, until a process has run a task there. They become rarer, but one begins at least every 30 s. */
+export class Attempts {
+  #interval = SHORTEST
+  #pause = Promise.resolve()
+
+  /** Resolves when an attempt has succeeded. */
+  async make(start: () => Promise<void>, isClosed: () => boolean, say: (text: string) => void): Promise<void> {
+    for (await this.#pause; !isClosed(); await this.#pause) {
+      this.#pause = new Promise((resolve) => void setTimeout(resolve, this.#interval).unref())
+      this.#interval = Math.min(2 * this.#interval, LONGEST)
+      try {
+        return await start()
+      } catch (error) {
+        if (!isClosed()) say((error as Error).message)
+      }
     }
-    await pause
   }
 }
 
@@ -390,6 +398,8 @@ class RankPool {
   readonly #jobs = new Set<Promise<unknown>>()
   /** All processes, also those that still load the module. */
   readonly #ranks = new Set<RankProcess>()
+  /** By the numbers of the ranks. */
+  readonly #attempts: Attempts[] = []
   readonly #state: PoolState
   readonly #queueFile = RoomFile.create()
   #size: number
@@ -516,11 +526,13 @@ class RankPool {
     this.#ranks.delete(lost)
     // Then another attempt follows anyway.
     if (lost.tasks === undefined) return lost.reject(endOf(`${lost.name} ${how} while it loaded ${this.file}`))
-    this.dealer.died(lost, how, hasBegun)
+    const hasRun = this.dealer.died(lost, how, hasBegun) || lost.hasReplied
     lost.connection.close()
     const isStopped = this.#isFinishing && /SIGTERM|SIGINT/.test(how)
     if (!lost.isEnded) this.say(`${lost.name} ${how}${isStopped ? STOPPED : '; another rank takes its place'}`)
-    await replace(
+    // A module may load and then crash by itself, as when its connection to a database fails.
+    if (hasRun || lost.isEnded) this.#attempts[rank] = new Attempts()
+    await (this.#attempts[rank] ??= new Attempts()).make(
       async () => void (await this.#launch(rank)),
       () => this.#closed !== undefined,
       (text) => this.say(`rank ${rank} could not be replaced, and the pool tries again: ${text}`),

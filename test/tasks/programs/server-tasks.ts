@@ -1,10 +1,14 @@
 // The tasks of serving.ts.
-import { existsSync, writeFileSync } from 'node:fs'
+import { appendFileSync, existsSync, writeFileSync } from 'node:fs'
 import { setTimeout as pause } from 'node:timers/promises'
 import { world } from 'zmpi'
 import { counter, lock, queue, sharedArray } from 'zmpi/shared'
 
 if (existsSync(process.env['REFUSING'] ?? '')) throw new RangeError('no database')
+const crashing = process.env['CRASHING'] ?? ''
+if (existsSync(crashing)) {
+  appendFileSync(crashing, `${Date.now()}\n`)
+}
 
 const kept: Buffer[] = []
 
@@ -99,3 +103,5 @@ export async function place(): Promise<string> {
   await pause(50)
   return `${world.rank} of ${world.size}`
 }
+
+if (existsSync(crashing)) setTimeout(exit, 20)

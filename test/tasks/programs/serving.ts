@@ -247,6 +247,23 @@ const rules: Record<string, () => Promise<void>> = {
     await calls
   },
 
+  async 'starts ranks more rarely while each crashes before its first task'() {
+    const starts = join(tmpdir(), 'starts')
+    await using pool = await start({ ranks: 1, environment: { CRASHING: starts } })
+    writeFileSync(starts, '')
+    await rejects(pool.tasks.exit(), { code: 'ERR_RANK_FAILED' })
+    const times = (): number[] => readFileSync(starts, 'utf8').split('\n').slice(0, -1).map(Number)
+    await until(() => times().length >= 7)
+    const [sixth = 0, seventh = 0] = times().slice(5)
+    rmSync(starts)
+    // The pause is 3.2 s by now.
+    ok(seventh - sixth > 1600, `the last start came after ${seventh - sixth} ms`)
+    await pool.tasks.pid.run([], { retries: 1 })
+    // A rank that a task has killed is replaced at once.
+    await rejects(pool.tasks.exit(), { code: 'ERR_RANK_FAILED' })
+    await pool.tasks.pid.run([], { timeout: 6000 })
+  },
+
   async 'ends at once, or when all is done'() {
     const pool = await start({ ranks: 2 })
     const { wait, pid } = pool.tasks

@@ -1,7 +1,7 @@
 import { mock } from 'node:test'
 import { setImmediate } from 'node:timers/promises'
 import { expect } from 'chai'
-import { replace } from '../../../src/tasks/start-pool.ts'
+import { Attempts } from '../../../src/tasks/start-pool.ts'
 
 describe('a pool whose module does not load', () => {
   beforeEach(() => mock.timers.enable({ apis: ['setTimeout'] }))
@@ -23,7 +23,7 @@ describe('a pool whose module does not load', () => {
       await new Promise<void>((resolve) => void setTimeout(resolve, 20_000))
       if (!isLoadable) throw new Error('the database is away')
     }
-    const replaced = replace(
+    const replaced = new Attempts().make(
       start,
       () => false,
       (text) => said.push(text),
@@ -36,5 +36,23 @@ describe('a pool whose module does not load', () => {
     isLoadable = true
     for (let seconds = 0; seconds < 60; seconds++) await pass(1000)
     await replaced
+  })
+
+  it('waits longer and longer if each rank dies just after it has loaded', async () => {
+    const attempts = new Attempts()
+    let starts = 0
+    let isClosed = false
+    const start = (): Promise<void> => Promise.resolve(void starts++)
+    const dying = (async () => {
+      while (!isClosed) await attempts.make(start, () => isClosed, String)
+    })()
+    for (let tenths = 0; tenths < 600; tenths++) {
+      await setImmediate()
+      mock.timers.tick(100)
+    }
+    isClosed = true
+    mock.timers.tick(30_000)
+    await dying
+    expect(starts).to.equal(10)
   })
 })
