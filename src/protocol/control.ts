@@ -178,13 +178,24 @@ export const LARGE = 16 * 1024
 /** A process uses memory of this size again and again, while the system has to clear that of larger arrays each time. */
 const PIECE = 64 * 1024
 
+/** Node reads and writes less than 2 GiB at a time, and a text holds less than 512 MiB. */
+export const SLICE = 64 * 2 ** 20
+
+/** Views of at most `SLICE` bytes each. */
+export function slicesOf<B extends Uint8Array>(bytes: B): B[] {
+  const slices: B[] = []
+  for (let at = 0; at < bytes.length; at += SLICE) slices.push(bytes.subarray(at, at + SLICE) as B)
+  return slices
+}
+
 function enclose(enclosure: Enclosure): void {
   const { pieces, path = '' } = enclosure
   if (typeof pieces !== 'object') return
   enclosure.pieces = pieces.length
   const isLarge = pieces.reduce((sum, { length }) => sum + length, 0) >= LARGE
   try {
-    if (isLarge) return withFile(path, 'w', (file) => pieces.forEach((piece) => writeFileSync(file, piece)))
+    if (isLarge)
+      return withFile(path, 'w', (file) => pieces.flatMap(slicesOf).forEach((piece) => writeFileSync(file, piece)))
   } catch {
     // There is no file, or its rank has died.
   }

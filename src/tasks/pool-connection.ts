@@ -6,7 +6,7 @@ import { writeSync } from 'node:fs'
 import type { Socket } from 'node:net'
 import { join } from 'node:path'
 import { descriptorOf } from '../node-internals.ts'
-import { LARGE, type Enclosure, type StateRequest } from '../protocol/control.ts'
+import { LARGE, SLICE, slicesOf, type Enclosure, type StateRequest } from '../protocol/control.ts'
 import type { FileOffer } from '../transport/shared-memory/memory-file.ts'
 import type { ShareRequest } from './pool-state.ts'
 import { RoomFile } from './rooms.ts'
@@ -43,11 +43,16 @@ export const Topic = Object.freeze({
   failed: 13,
 })
 
-/** A request over the launcher. From a rank on another host, bytes of the connection, or the wish for such. Both are answered with bytes. */
-export type PoolRequest =
-  | { readonly kind: 'exchange'; readonly reply?: Enclosure }
-  | ShareRequest
-  | (StateRequest & { readonly kind?: undefined })
+/** A rank on another host sends bytes of the connection. Without any, it asks for some. */
+export interface Exchange {
+  readonly kind: 'exchange'
+  readonly reply: Enclosure
+  /** The bytes that it has sent before. */
+  readonly offset?: number
+}
+
+/** A request over the launcher. */
+export type PoolRequest = Exchange | ShareRequest | (StateRequest & { readonly kind?: undefined })
 
 /** Where a rank connects that is on the pool's host. */
 export function socketPath(directory: string, rank: number): string {
@@ -78,7 +83,7 @@ const markOf = (id: number): number => (id % 2 ** 30) + 1
 /** This word of the table is 1 when the pool has opened the file, too. It may fail to, for example if it has no free descriptor. */
 const IS_OPEN = 1
 
-/** The next message overwrites the bytes. */
+/** Gets at most `SLICE` bytes. The next message overwrites them. */
 export type WriteBytes = (bytes: Buffer, length: number) => void
 type OnMessage = (kind: number, id: number, number: number, value: () => unknown) => void
 
@@ -151,7 +156,8 @@ export class PoolConnection {
         bytes.set(piece, at)
         at += piece.length
       }
-    this.#write(bytes, at)
+    if (at <= SLICE) this.#write(bytes, at)
+    else for (const slice of slicesOf(bytes)) this.#write(slice, slice.length)
   }
 
   /** Takes the next bytes of the stream, which may be overwritten afterwards. */

@@ -10,11 +10,11 @@ import { isDeepStrictEqual } from 'node:util'
 import { MpiError, tryWrite } from '../errors.ts'
 import type { LaunchSettings, PoolJobs } from '../launcher/index.ts'
 import { version } from '../package.ts'
-import type { Enclosure } from '../protocol/control.ts'
+import { SLICE, type Enclosure } from '../protocol/control.ts'
 import type { FileOffer } from '../transport/shared-memory/memory-file.ts'
 import { CallQueue } from './call-queue.ts'
 import { Dealer } from './dealer.ts'
-import { Topic, PoolConnection, socketPath, writeTo, type PoolRequest } from './pool-connection.ts'
+import { Topic, PoolConnection, socketPath, writeTo, type Exchange, type PoolRequest } from './pool-connection.ts'
 import { PoolState } from './pool-state.ts'
 import { checkSettings, createRemotes, POOL_OPTIONS, type PoolOptions, type Remotes } from './remotes.ts'
 import { RoomFile } from './rooms.ts'
@@ -207,7 +207,9 @@ class RankProcess implements Worker {
   #socket: Socket | undefined
   /** Bytes for a rank that has not connected. If it is on another host, it asks for them. */
   readonly #unsent: Buffer[] = []
-  #answer: ((bytes: Enclosure) => void) | undefined
+  #answer: ((pieces: readonly Buffer[]) => void) | undefined
+  /** Bytes that it has sent from another host. */
+  #received = 0
   /** Sends a piece that waits for the rank's answer, because the pool could not withdraw it from the rank. */
   #sendHeld: (() => void) | undefined
   #heardAt = 0
@@ -304,16 +306,31 @@ class RankProcess implements Worker {
       return
     }
     this.#unsent.push(Buffer.from(bytes.subarray(0, length)))
-    const answer = this.#answer
-    this.#answer = undefined
-    answer?.({ pieces: this.#unsent.splice(0) })
+    this.#flush()
   }
 
-  /** A rank on another host sends bytes, or waits for some. */
-  exchange(pieces: readonly Buffer[] | undefined, answer: (bytes: Enclosure) => void): void {
-    for (const bytes of pieces ?? []) this.connection.receive(bytes)
-    if (pieces === undefined && this.#unsent.length === 0) this.#answer = answer
-    else answer({ pieces: this.#unsent.splice(0) })
+  /** Answers a rank that waits for bytes, if there are any. */
+  #flush(): void {
+    const answer = this.#answer
+    if (answer === undefined || this.#unsent.length === 0) return
+    this.#answer = undefined
+    let bytes = 0
+    const count = this.#unsent.findIndex(({ length }) => (bytes += length) > SLICE)
+    answer(this.#unsent.splice(0, count < 0 ? Infinity : count))
+  }
+
+  exchange({ reply, offset }: Exchange, answer: (bytes: Enclosure) => void): void {
+    if (reply.pieces === undefined) {
+      this.#answer = (pieces) => answer({ pieces, path: reply.path })
+      return this.#flush()
+    }
+    answer({})
+    // A rank that dies takes the file of a request with it. The bytes after that gap mean nothing.
+    if (offset !== this.#received) return
+    for (const bytes of reply.pieces as readonly Buffer[]) {
+      this.#received += bytes.length
+      this.connection.receive(bytes)
+    }
   }
 
   #hear(kind: number, id: number, number: number, value: unknown): void {
@@ -476,7 +493,7 @@ class RankPool {
             const request = content as PoolRequest
             if (request.kind === 'share') answer(this.#state.share(request))
             else if (request.kind === undefined) this.#state.handle(idOf(rank), request, answer)
-            else ranks.get(rank)?.exchange(request.reply?.pieces as readonly Buffer[] | undefined, answer)
+            else ranks.get(rank)?.exchange(request, answer)
             return true
           },
           onLost: (rank, how) => {

@@ -3,7 +3,7 @@
  * record is two words, the type of the value and the length of the record, and then the bytes of the value.
  */
 import * as fs from 'node:fs'
-import { LARGE, type Enclosure } from '../protocol/control.ts'
+import { LARGE, SLICE, slicesOf, type Enclosure } from '../protocol/control.ts'
 import { loadNative } from '../transport/native.ts'
 import { bodyOf, ownedBody } from '../wire/body.ts'
 import { Codec } from '../wire/codec.ts'
@@ -111,11 +111,20 @@ export function unpackItem(item: Pick<Item, 'type' | 'pieces'> | Copy): unknown 
   return codec.unpack(item.type, ownedBody(bytes), bytes.length)
 }
 
+/** Returns the number of bytes that were read. */
+function readInto(file: number, target: Uint8Array, at: number): number {
+  let read = 0
+  for (const slice of slicesOf(target)) read += fs.readSync(file, slice, 0, slice.length, at + read)
+  return read
+}
+
 /** The records of a file, by their positions. A record is deleted after all before it. */
 export function recordsIn(file: number) {
   return {
     set(at: number, { type, length, pieces }: Encoded): void {
-      const written = fs.writevSync(file, [Float64Array.of(type, length), ...pieces], at)
+      const isLong = length > SLICE
+      let written = fs.writevSync(file, [Float64Array.of(type, length), ...(isLong ? [] : pieces)], at)
+      if (isLong) for (const slice of pieces.flatMap(slicesOf)) written += fs.writevSync(file, [slice], at + written)
       if (written !== length) throw new Error(`no memory for a value of ${length} bytes`)
     },
     get(at: number): Copy {
@@ -126,12 +135,11 @@ export function recordsIn(file: number) {
       if (type === Code.parts) {
         const parts = new Parts(bytes)
         // Each part is read to where it will stay.
-        while (!parts.isWhole)
-          parts.advance(fs.readSync(file, parts.place, 0, parts.place.length, start + parts.received))
+        while (!parts.isWhole) parts.advance(readInto(file, parts.place, start + parts.received))
         return { length, decode: () => codec.join(parts) }
       }
       const { value, memory } = allocate(type, bytes)
-      if (length > front.byteLength) fs.readSync(file, memory, 0, bytes, start)
+      if (length > front.byteLength) readInto(file, memory.subarray(0, bytes), start)
       else memory.set(new Uint8Array(front.buffer, HEAD_BYTES, bytes))
       return { length, decode: () => value ?? codec.decode(type, memory) }
     },

@@ -6,9 +6,10 @@ import { session } from '../bootstrap/world.ts'
 import { allowFailure, MpiError, version, world } from '../index.ts'
 import { LARGE, type Enclosure } from '../protocol/control.ts'
 import { loadNative } from '../transport/native.ts'
+import { closeFile, createFile } from '../transport/shared-memory/memory-file.ts'
 import { setImmediate as inNextTurn } from '../transport/timers.ts'
 import { hasSurplus, leavePlace, takeCall } from './call-queue.ts'
-import { Topic, PoolConnection, socketPath, writeTo, type PoolRequest, type WriteBytes } from './pool-connection.ts'
+import { Topic, PoolConnection, socketPath, writeTo, type Exchange, type WriteBytes } from './pool-connection.ts'
 import { shareWithPool } from './pool-state.ts'
 import { RoomFile } from './rooms.ts'
 import { perform, type Client, type Tasks } from './server.ts'
@@ -253,19 +254,25 @@ function overSocket(): Stream {
 function overControl(): Stream {
   let isOpen = false
   let isPolling = false
-  const ask = async (request: PoolRequest): Promise<void> => {
-    const { pieces } = (await session.ask(request)) as Enclosure
-    for (const bytes of pieces as readonly Buffer[]) connection.receive(bytes)
+  let sent = 0
+  /** @param bytes without them, the answer has some */
+  const ask = async (bytes?: Buffer): Promise<void> => {
+    const made = bytes === undefined || bytes.length >= LARGE ? createFile() : undefined
+    const reply = { pieces: bytes && [bytes], path: made?.offer.path }
+    const answer = session.ask({ kind: 'exchange', reply, offset: sent } satisfies Exchange)
+    sent += bytes?.length ?? 0
+    const { pieces = [] } = (await answer) as Enclosure
+    closeFile(made?.file)
+    for (const piece of pieces as readonly Buffer[]) connection.receive(piece)
   }
   const poll = async (): Promise<void> => {
     if (isPolling) return
     isPolling = true
-    while (isOpen) await ask({ kind: 'exchange' })
+    while (isOpen) await ask()
     isPolling = false
   }
   return {
-    write: (bytes, length) =>
-      void ask({ kind: 'exchange', reply: { pieces: [Buffer.from(bytes.subarray(0, length))] } }),
+    write: (bytes, length) => void ask(bytes.subarray(0, length)),
     listen(isNowOpen) {
       isOpen = isNowOpen
       void poll()

@@ -80,6 +80,14 @@ describe('a pool that a program starts', function () {
     expect(stderr).to.match(/^zmpi: rank 0 did not react for 5 s, although it runs no task; look for a timer/)
   })
 
+  for (const [how, what] of [
+    ['here', 'more than 2 GiB'],
+    ['hosts', '390 MiB between hosts'],
+  ] as const)
+    it(`carries values of ${what} @more`, async () => {
+      expect((await inShell('"$@"', 'large-values.js', how)).stdout).to.equal('done\n')
+    })
+
   for (const rule of [
     'gives up what takes too long',
     'replaces a rank whose endless task keeps its listener of SIGTERM from running @more',
