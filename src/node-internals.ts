@@ -74,6 +74,15 @@ export function isInspected(): boolean {
   return process.getBuiltinModule('node:inspector').url() !== undefined
 }
 
+/**
+ * Lets `node --watch` restart this program when a module changes that only its ranks load. Node watches only the modules that the program
+ * reports by this message. The test of a watched pool shows that it still does.
+ */
+export function watchModule(url: string): void {
+  if (process.env['WATCH_REPORT_DEPENDENCIES'] !== undefined && process.connected)
+    process.send?.({ 'watch:import': [url] })
+}
+
 /** The parts of `node:module` that are used here. */
 interface CommonJs {
   readonly _extensions: Record<string, (module: CommonJsModule, file: string) => void>

@@ -9,6 +9,7 @@ import { fileURLToPath, pathToFileURL } from 'node:url'
 import { isDeepStrictEqual } from 'node:util'
 import { MpiError, tryWrite } from '../errors.ts'
 import type { LaunchSettings, PoolJobs } from '../launcher/index.ts'
+import { watchModule } from '../node-internals.ts'
 import { version } from '../package.ts'
 import { SLICE, type Enclosure } from '../protocol/control.ts'
 import type { FileOffer } from '../transport/shared-memory/memory-file.ts'
@@ -75,8 +76,7 @@ export async function startPool<M>(module: URL | string, settings: PoolSettings 
   checkSettings(settings, typeof settings === 'object' ? own : ['ranks', 'retries'])
   const { retries, copyArguments, concurrency = 1, queueLimit, tasksPerRank, memoryPerRank, ...launching } = settings
   const file = fileOf(module)
-  // `node --watch` restarts this program if a module changes that it has imported. This import fails before the module runs.
-  void import(pathToFileURL(file).href, { with: { type: 'json' } }).catch(() => {})
+  watchModule(pathToFileURL(file).href)
   const { planPool } = await import('../launcher/index.ts')
   const plan = planPool(jobSettings(file, withoutTimeout(launching)))
   const pool = new RankPool(file, plan, { concurrency, tasksPerRank, memoryPerRank }, settings.output === 'capture')
