@@ -31,9 +31,9 @@ const LOST = 60_000
 /** How a request must end, by what its task does. Any may be refused, because too many wait. */
 const ANSWERS: Readonly<Record<string, string>> = {
   ...{ echo: 'done', wait: 'done', compute: 'done', leak: 'done', fail: 'RefusedRequest', crash: 'ERR_RANK_FAILED' },
-  ...{ hang: 'ERR_TIMEOUT', spin: 'ERR_TIMEOUT', leave: 'gone' },
+  ...{ hang: 'ERR_TIMEOUT', spin: 'ERR_TIMEOUT', leave: 'gone', stall: 'done' },
 }
-const WEIGHTS = { echo: 60, wait: 12, compute: 12, leak: 6, fail: 4, crash: 1, hang: 1, spin: 1, leave: 3 }
+const WEIGHTS = { echo: 60, wait: 12, compute: 12, leak: 6, fail: 4, crash: 1, hang: 1, spin: 1, leave: 3, stall: 1 }
 
 const { values } = parseArgs({
   options: {

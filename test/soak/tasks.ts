@@ -21,6 +21,9 @@ export async function work(task: string, number: number): Promise<number> {
     case 'compute':
       compute(number % 10)
       break
+    case 'stall':
+      setTimeout(compute, number % 3, 60)
+      break
     case 'leak':
       leaked.push(Buffer.alloc(2 ** 20, 1))
       break
