@@ -274,7 +274,9 @@ function freeName(path: string): string {
 
 export function processTargets(): OutputTargets {
   const [out, error] = [1, 2].map((descriptor) => readOr(undefined, () => fstatSync(descriptor)))
-  const shared = out !== undefined && out.dev === error?.dev && out.ino === error.ino && out.rdev === error.rdev
+  const isSame = out !== undefined && out.dev === error?.dev && out.ino === error.ino && out.rdev === error.rdev
+  // A process manager may have replaced `write`, to give each stream a log of its own.
+  const shared = isSame && process.stdout.write === process.stderr.write
   return { stdout: process.stdout, stderr: process.stderr, shared }
 }
 

@@ -190,6 +190,9 @@ describe('a pool that a program starts', function () {
     expect(stderr).to.match(/^zmpi: warning: cannot write to stdout: ENOSPC.*; the ranks go on/)
   })
 
+  it('keeps stdout and stderr apart if the program writes them to logs of its own @more', () =>
+    inShell('"$@" 2>&1', 'own-streams.js', ''))
+
   for (const target of ['2>&1 | true', '> /dev/null 2> /dev/full'])
     it(`goes on if its output breaks: ${target} @more`, () => inShell(`"$@" ${target}`, 'logs.js', ''))
 
