@@ -356,6 +356,7 @@ function unknownOption(word: string, end: string): UsageError {
     return new UsageError(`unknown option ${quote(name)}: write ${word.replace(/^-+(np?|.)/, '-$1 ')}`)
   const bare = name.replace(/^-+/, '')
   const ofNode = [...process.allowedNodeEnvironmentFlags].map((option) => option.replace(/^-+/, ''))
+  ofNode.sort((a, b) => a.length - b.length)
   const near =
     nearest(bare, NAMES) ?? nearest(bare, ofNode) ?? ofNode.find((option) => bare.length > 4 && option.startsWith(bare))
   if (near !== undefined) return new UsageError(`unknown option ${quote(name)}: did you mean ${spell(near)}?${end}`)
