@@ -129,7 +129,7 @@ function explain(
     }
     case 'unstartable':
       return [
-        `could not be started: ${failure.error.code ?? failure.error.message}: ${command}`,
+        `could not be started: ${failure.error.code ?? failure.error.message}${command && `: ${command}`}`,
         afterStart(failure.error.code, command),
       ]
     case 'abort':
@@ -211,6 +211,8 @@ const REPORT_IT = 'run it again with --verbose; if it stays, report it with this
 const AWAIT_SENDS = 'await the sends, or finalize(), before process.exit; or let the script end by itself'
 
 function afterStart(code: string | undefined, command: string): string {
+  if (code === 'ENOENT' && /^\S*node /.test(command))
+    return 'this Node was removed, as by an upgrade; start the program again'
   if (code === 'ENOENT') return 'see its first line (#!): the interpreter that it names is not there'
   return code === 'EAGAIN' || code === 'EMFILE'
     ? 'start fewer ranks here, or raise the limit (ulimit -u, ulimit -n)'

@@ -1,5 +1,5 @@
 import { expect } from 'chai'
-import { failureBlock, leftoversWarning, type FailureFacts } from '../../../src/launcher/report.ts'
+import { failureBlock, jobError, leftoversWarning, type FailureFacts } from '../../../src/launcher/report.ts'
 
 const RANK = { rank: 3, host: 'h2', isLocal: false, pid: 812, command: 'node ring.ts' }
 const WITHOUT: Omit<FailureFacts, 'failure'> = {
@@ -107,6 +107,14 @@ describe('failureBlock', () => {
     })
     expect(block).to.match(/^zmpirun: rank 3 on h2 could not be started: EAGAIN: node ring\.ts\n/)
     expect(block).to.include('fewer ranks')
+  })
+
+  it('tells a Node that is gone from a missing interpreter', () => {
+    const error = Object.assign(new Error('spawn ENOENT'), { code: 'ENOENT' })
+    const failure = { kind: 'unstartable', rank: 3, error } as const
+    expect(failureBlock({ ...WITHOUT, rank: RANK, failure })).to.include('next: this Node was removed')
+    expect(failureBlock({ ...WITHOUT, rank: { ...RANK, command: './ring.py' }, failure })).to.include('(#!)')
+    expect(jobError(failure).message).to.equal('rank 3 could not be started: ENOENT')
   })
 
   it('shows what everybody was doing', () => {
