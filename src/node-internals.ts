@@ -75,10 +75,13 @@ export function isInspected(): boolean {
 }
 
 /**
- * Lets `node --watch` restart this program when a module changes that only its ranks load. Node watches only the modules that the program
- * reports by this message. The test of a watched pool shows that it still does.
+ * Lets a watcher restart this program when a module changes that only its ranks load. Watchers know only what the program imports.
+ *
+ * The import fails before the module runs, but loaders such as that of `tsx watch` have seen it by then. On Node 22, it fails before
+ * `node --watch` hears of it. So this function also sends the message that Node would send.
  */
 export function watchModule(url: string): void {
+  void import(url, { with: { type: 'json' } }).catch(() => {})
   if (process.env['WATCH_REPORT_DEPENDENCIES'] !== undefined && process.connected)
     process.send?.({ 'watch:import': [url] })
 }

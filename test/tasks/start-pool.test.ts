@@ -217,6 +217,19 @@ describe('a pool that a program starts', function () {
     rmSync(module)
   })
 
+  it('shows its module to a loader, as that of tsx watch, but runs it only on its ranks @more', async () => {
+    const at = (name: string): string => join(directory, name)
+    writeFileSync(at('module.mjs'), 'console.log("runs"); export const answer = () => 42')
+    const note = `if (url.endsWith('/module.mjs') && !process.env.ZMPI_RANK) writeSync(1, 'seen\\n')`
+    const hook = `export function load(url, context, next) { ${note}; return next(url, context) }`
+    writeFileSync(at('hooks.mjs'), `import { writeSync } from 'node:fs'; ${hook}`)
+    const env = { ...process.env, TMPDIR: directory, XDG_RUNTIME_DIR: undefined }
+    const words = ['--loader', at('hooks.mjs'), program('watched.js'), at('module.mjs')]
+    const { stdout } = await promisify(execFile)(process.execPath, words, { env })
+    for (const name of ['module.mjs', 'hooks.mjs']) rmSync(at(name))
+    expect(stdout.split('\n')).to.have.members(['seen', 'runs', 'answer: 42', ''])
+  })
+
   it('loads modules as its program does, and leaves the coverage and the profiles of its ranks @more', async () => {
     const at = (name: string): string => join(directory, 'a tool', name)
     mkdirSync(at(''))
