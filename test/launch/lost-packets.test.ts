@@ -58,7 +58,8 @@ describe('packets that do not arrive once @more', function () {
       let run: Promise<RunResult>
       begun.push(() => {
         const env = {
-          NODE_OPTIONS: `--import=${JSON.stringify(program('lossy.mjs'))}`,
+          // Node 26 warns of the only kind of hooks that Node 20 has.
+          NODE_OPTIONS: `--no-deprecation --import=${JSON.stringify(program('lossy.mjs'))}`,
           ZMPI_TEST_FAULT: JSON.stringify({ from: 0, to: 1, deed, packet }),
         }
         const words = ['-n', '2', '--transport', transport, '--lease', '0.5', program('talk.mjs'), way]
