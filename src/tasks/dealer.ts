@@ -32,7 +32,7 @@ const FILL_TIME = 10
 const GRACE = 250
 /** Milliseconds between two checks whether workers are late. */
 const CHECK_TIME = 10
-/** A worker that is blocked, or has a given-up task and others, is asked every so many milliseconds whether it reacts, and has to answer one of so many times. */
+/** The dealer asks a watched worker every so many milliseconds whether it reacts. The worker has to answer one of so many questions. */
 const [STEP, STEPS] = [1000, 5]
 const SILENT = `did not react for ${(STEPS * STEP) / 1000} s`
 const BLOCKED = `${SILENT}, although it runs no task; look for a timer or a callback that computes. The pool replaces the rank as soon as a waiting call is given up`
@@ -515,7 +515,10 @@ export class Dealer {
     else if (overdue > 0) this.#watch(state)
   }
 
-  /** A worker that computes for ever keeps other tasks waiting. It is ended only after a work was given up, as it may do something useful. */
+  /**
+   * Watches a worker that has a given-up task and others, or is blocked. It may compute for ever, and keep other tasks waiting. But it may
+   * also do something useful, so it is ended only after a work was given up.
+   */
   #watch(state: WorkerState): void {
     if (state.watch !== undefined) return
     const ask = (): void => {

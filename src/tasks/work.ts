@@ -86,9 +86,9 @@ export class WorkerState {
   isClosing = false
   /** Questions since the latest sign of life. */
   unanswered = 0
-  /** Checks since then at which it had an offer. */
+  /** Checks since the latest sign of life at which it had an offer. */
   missed = 0
-  /** Since then, a waiting work was given up while this worker was blocked. */
+  /** A waiting work was given up while this worker was blocked. */
   hasCostWork = false
   watch: NodeJS.Timeout | undefined
 
@@ -108,7 +108,7 @@ export class WorkerState {
     return this.permits > 0 || (this.sent !== undefined && this.worker.withdraw !== undefined)
   }
 
-  /** It has not reacted to an offer, so it computes. Workers get more time for a work that others were late for, or none might get it. */
+  /** It has not reacted to an offer, so it computes. Each withdrawal of a work doubles the time, so that slow workers get it, too. */
   get isLate(): boolean {
     return this.missed >= CHECKS << (this.sent?.withdrawals ?? 0)
   }
