@@ -7,7 +7,9 @@ import type { Socket } from 'node:net'
 import { join } from 'node:path'
 import { descriptorOf } from '../node-internals.ts'
 import { LARGE, SLICE, slicesOf, type Enclosure, type StateRequest } from '../protocol/control.ts'
+import { loadNative } from '../transport/native.ts'
 import type { FileOffer } from '../transport/shared-memory/memory-file.ts'
+import { setImmediate as inNextTurn } from '../transport/timers.ts'
 import type { ShareRequest } from './pool-state.ts'
 import { RoomFile } from './rooms.ts'
 import { codec, encodeRecord, HEAD_BYTES as RECORD_HEAD, type Encoded } from './values.ts'
@@ -73,6 +75,31 @@ export function writeTo(socket: Socket, bytes: Buffer, length = bytes.length): b
   }
   if (written < length) socket.write(Buffer.from(bytes.subarray(written, length)))
   return true
+}
+
+/**
+ * Returns a function to call after a message. If two messages follow each other within so many milliseconds, it keeps the event loop from
+ * sleeping for as long. To wake a process would take as long as a short task.
+ */
+export function createPolling(milliseconds: number): () => void {
+  const native = loadNative()
+  // Another process may need this core. Without a way to yield it, polling would slow that one down.
+  if (typeof native === 'string') return () => {}
+  let sentAt = -Infinity
+  let isPolling = false
+  const poll = (): void => {
+    native.yield()
+    isPolling = performance.now() - sentAt < milliseconds
+    if (isPolling) inNextTurn(poll)
+  }
+  return () => {
+    const now = performance.now()
+    const isClose = now - sentAt < milliseconds
+    sentAt = now
+    if (!isClose || isPolling) return
+    isPolling = true
+    inNextTurn(poll)
+  }
 }
 
 /** Five numbers: kind, id, number, and of the value its type and the bytes that follow. A type below 0 is the room of the value, negated. */

@@ -15,7 +15,15 @@ import { SLICE, type Enclosure } from '../protocol/control.ts'
 import type { FileOffer } from '../transport/shared-memory/memory-file.ts'
 import { CallQueue } from './call-queue.ts'
 import { Dealer } from './dealer.ts'
-import { Topic, PoolConnection, socketPath, writeTo, type Exchange, type PoolRequest } from './pool-connection.ts'
+import {
+  createPolling,
+  Topic,
+  PoolConnection,
+  socketPath,
+  writeTo,
+  type Exchange,
+  type PoolRequest,
+} from './pool-connection.ts'
 import { PoolState } from './pool-state.ts'
 import { checkSettings, createRemotes, POOL_OPTIONS, type PoolOptions, type Remotes } from './remotes.ts'
 import { RoomFile } from './rooms.ts'
@@ -213,6 +221,8 @@ class RankProcess implements Worker {
   /** Sends a piece that waits for the rank's answer, because the pool could not withdraw it from the rank. */
   #sendHeld: (() => void) | undefined
   #heardAt = 0
+  /** For the results of calls that take next to no time. */
+  readonly #stayAwake = createPolling(0.1)
   /** Its latest order was a piece. */
   #hasNewPiece = false
   /** It has ended without reading all. */
@@ -267,6 +277,7 @@ class RankProcess implements Worker {
 
   permit(count: number): void {
     this.#tell(Topic.take, 0, count)
+    this.#stayAwake()
   }
 
   withdraw(): boolean {

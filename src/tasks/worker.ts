@@ -9,7 +9,15 @@ import { loadNative } from '../transport/native.ts'
 import { closeFile, createFile } from '../transport/shared-memory/memory-file.ts'
 import { setImmediate as inNextTurn } from '../transport/timers.ts'
 import { hasSurplus, leavePlace, takeCall } from './call-queue.ts'
-import { Topic, PoolConnection, socketPath, writeTo, type Exchange, type WriteBytes } from './pool-connection.ts'
+import {
+  createPolling,
+  Topic,
+  PoolConnection,
+  socketPath,
+  writeTo,
+  type Exchange,
+  type WriteBytes,
+} from './pool-connection.ts'
 import { shareWithPool } from './pool-state.ts'
 import { RoomFile } from './rooms.ts'
 import { perform, type Client, type Tasks } from './server.ts'
@@ -34,6 +42,9 @@ delete process.env['ZMPI_POOL']
 delete process.env['ZMPI_REPLACES']
 // If this rank fails, the others go on.
 allowFailure()
+
+const native = loadNative()
+const stayAwake = createPolling(0.2)
 
 /** Tasks that have begun. */
 let begun = 0
@@ -76,7 +87,7 @@ const clientAt = (id: number, isQueued: boolean): Client => ({
     needed.delete(id)
     awaiting.delete(id)
     if (takesNext) kept++
-    else stayAwake()
+    else if (isNear) stayAwake()
     if (takesNext || hasNews()) goOnSoon()
     return false
   },
@@ -123,28 +134,6 @@ function takeCalls(permits: number): void {
   leavePlace(queue as RoomFile, rank)
   unused += permits
   goOnSoon()
-}
-
-/** Milliseconds for which a rank polls for the next piece. To wake it would take as long as a short task. */
-const AWAKE = 0.2
-const native = loadNative()
-let answeredAt = -Infinity
-let isAwake = false
-
-/** The rank has answered. If its answers follow each other closely, it does not let its event loop sleep for a moment. */
-function stayAwake(): void {
-  const now = performance.now()
-  const isClose = now - answeredAt < AWAKE
-  answeredAt = now
-  // The pool or another rank may need this core. A rank that cannot yield it would slow them down.
-  if (!isClose || isAwake || !isNear || typeof native === 'string') return
-  const poll = (): void => {
-    native.yield()
-    isAwake = performance.now() - answeredAt < AWAKE
-    if (isAwake) inNextTurn(poll)
-  }
-  isAwake = true
-  inNextTurn(poll)
 }
 
 /** Whether the other items of a piece are needed. */
