@@ -413,7 +413,8 @@ export class Dealer {
 
   /** The worker has answered a question, or has found that its piece was withdrawn. */
   reacted(worker: Worker): void {
-    this.#heard(worker)
+    const state = this.#heard(worker)
+    if (state !== undefined) this.#judge(state)
     this.#deal()
   }
 

@@ -520,6 +520,19 @@ describe('the dealer of a pool', () => {
       expect(await results).to.deep.equal([1, 2, 3])
     })
 
+    it('replaces a worker that has done enough, also if its last call was taken back', async () => {
+      const { task } = tasksOf(dealer)
+      const worker = new FakeWorker(dealer, 'rank 0', 2)
+      void task(1)
+      worker.awaits()
+      void task.run([2], { timeout: 100 }).catch(() => {})
+      worker.answer(true)
+      worker.isComputing = true
+      await passInSteps(100)
+      dealer.reacted(worker)
+      expect(worker.isEnded).to.equal(true)
+    })
+
     it('finds a worker for a call although all take long to react', async () => {
       const { task } = tasksOf(dealer)
       const workers = [new FakeWorker(dealer, 'rank 0'), new FakeWorker(dealer, 'rank 1')]
