@@ -3,7 +3,7 @@
  * effects. Each function says why there is no other way. A test fails if a new version of Node changes one of them.
  */
 import Module from 'node:module'
-import type { Socket, SocketConstructorOpts } from 'node:net'
+import type { Socket } from 'node:net'
 import { createContext, runInContext, Script } from 'node:vm'
 
 type React = (promise: Promise<unknown>, take: (value: unknown) => void) => void
@@ -47,23 +47,6 @@ interface StreamInternals {
  */
 export function descriptorOf(socket: Socket): number {
   return (socket as StreamInternals)['_handle']?.fd ?? -1
-}
-
-/**
- * Returns a socket that takes the place of an accepted one, and reads into `buffer`. The server must have `pauseOnConnect`.
- *
- * Node allocates memory for each read, which takes a fourth of the time of a pool's short call. Only sockets that connect have an option against
- * that. So this function gives the handle to a new socket, as Node's own server does.
- */
-export function withReadBuffer(accepted: Socket, buffer: Buffer, onRead: (length: number) => void): Socket {
-  const callback = (length: number): boolean => {
-    onRead(length)
-    return true
-  }
-  const options = { handle: (accepted as StreamInternals)['_handle'], onread: { buffer, callback } }
-  Reflect.set(accepted, '_handle', null)
-  accepted.destroy()
-  return new (process.getBuiltinModule('node:net').Socket)(options as SocketConstructorOpts)
 }
 
 /**

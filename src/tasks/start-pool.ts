@@ -9,9 +9,9 @@ import { fileURLToPath, pathToFileURL } from 'node:url'
 import { isDeepStrictEqual } from 'node:util'
 import { MpiError, tryWrite } from '../errors.ts'
 import type { LaunchSettings, PoolJobs } from '../launcher/index.ts'
-import { watchModule, withReadBuffer } from '../node-internals.ts'
+import { watchModule } from '../node-internals.ts'
 import { version } from '../package.ts'
-import { LARGE, SLICE, type Enclosure } from '../protocol/control.ts'
+import { SLICE, type Enclosure } from '../protocol/control.ts'
 import type { FileOffer } from '../transport/shared-memory/memory-file.ts'
 import { CallQueue } from './call-queue.ts'
 import { Dealer } from './dealer.ts'
@@ -246,11 +246,10 @@ class RankProcess implements Worker {
       this.#resolve = resolve
       this.reject = reject
     })
-    this.#server = createServer({ pauseOnConnect: true }, (accepted) => {
+    this.#server = createServer((socket) => {
       this.#server.close()
-      const buffer = Buffer.allocUnsafeSlow(4 * LARGE)
-      const socket = withReadBuffer(accepted, buffer, (length) => this.connection.receive(buffer, length))
-      this.#socket = socket.unref().on('error', () => (this.#hasUnread = true))
+      this.#socket = socket.unref()
+      socket.on('data', (bytes) => this.connection.receive(bytes)).on('error', () => (this.#hasUnread = true))
       for (const bytes of this.#unsent.splice(0)) writeTo(socket, bytes)
     })
     // In a worker of node:cluster, the primary would listen otherwise.

@@ -1,11 +1,9 @@
 /** Fails if a new version of Node has changed something that it does not document. */
 import { expect } from 'chai'
 import { spawn } from 'node:child_process'
-import { once } from 'node:events'
 import { writeSync } from 'node:fs'
-import { connect, createServer, type AddressInfo, type Socket } from 'node:net'
-import { text as textOf } from 'node:stream/consumers'
-import { descriptorOf, findClasses, isInspected, isTimed, valueOf, withReadBuffer } from '../../src/node-internals.ts'
+import type { Socket } from 'node:net'
+import { descriptorOf, findClasses, isInspected, isTimed, valueOf } from '../../src/node-internals.ts'
 
 describe('node-internals', () => {
   it('reads the value of a resolved promise at once', () => {
@@ -23,20 +21,6 @@ describe('node-internals', () => {
     socket.destroy()
     expect(descriptorOf(socket)).to.equal(-1)
     await new Promise((resolve) => child.once('close', resolve))
-  })
-
-  it('lets an accepted socket read into a buffer, write, and close with its peer', async () => {
-    const server = createServer({ pauseOnConnect: true }).listen(0, '127.0.0.1')
-    await once(server, 'listening')
-    const peer = connect((server.address() as AddressInfo).port, '127.0.0.1')
-    const [accepted] = (await once(server, 'connection')) as [Socket]
-    const buffer = Buffer.alloc(4)
-    let read = ''
-    const socket = withReadBuffer(accepted, buffer, (length) => (read += buffer.toString('latin1', 0, length)))
-    socket.write('answer')
-    peer.end('longer than the buffer')
-    const [answer] = await Promise.all([textOf(peer), once(socket, 'close'), once(server.close(), 'close')])
-    expect([read, answer]).to.deep.equal(['longer than the buffer', 'answer'])
   })
 
   it('makes writes to a pipe wait until all is out', async () => {
