@@ -1,13 +1,17 @@
 /**
  * The connection between a started pool and one of its ranks: messages over any stream of bytes. Each message has a head of numbers, and a
  * value. If both sides are on one host, they have a file open for large values.
+ *
+ * To wake a process and to read a socket takes as long as a short task. So a side that expects a message soon polls its mailbox in that
+ * file. A mailbox takes one message, and only the one that is next, so no message passes another one.
  */
 import { writeSync } from 'node:fs'
 import type { Socket } from 'node:net'
 import { join } from 'node:path'
+import { performance } from 'node:perf_hooks'
 import { descriptorOf } from '../node-internals.ts'
 import { LARGE, SLICE, slicesOf, type Enclosure, type StateRequest } from '../protocol/control.ts'
-import { loadNative } from '../transport/native.ts'
+import { loadNative, type Native } from '../transport/native.ts'
 import type { FileOffer } from '../transport/shared-memory/memory-file.ts'
 import { setImmediate as inNextTurn } from '../transport/timers.ts'
 import type { ShareRequest } from './pool-state.ts'
@@ -77,31 +81,6 @@ export function writeTo(socket: Socket, bytes: Buffer, length = bytes.length): b
   return true
 }
 
-/**
- * Returns a function to call after a message. If two messages follow each other within so many milliseconds, it keeps the event loop from
- * sleeping for as long. To wake a process would take as long as a short task.
- */
-export function createPolling(milliseconds: number): () => void {
-  const native = loadNative()
-  // Another process may need this core. Without a way to yield it, polling would slow that one down.
-  if (typeof native === 'string') return () => {}
-  let sentAt = -Infinity
-  let isPolling = false
-  const poll = (): void => {
-    native.yield()
-    isPolling = performance.now() - sentAt < milliseconds
-    if (isPolling) inNextTurn(poll)
-  }
-  return () => {
-    const now = performance.now()
-    const isClose = now - sentAt < milliseconds
-    sentAt = now
-    if (!isClose || isPolling) return
-    isPolling = true
-    inNextTurn(poll)
-  }
-}
-
 /** Five numbers: kind, id, number, and of the value its type and the bytes that follow. A type below 0 is the room of the value, negated. */
 const HEAD_BYTES = 40
 /** This word of the file's table tells which piece the rank may begin, or is 0. The side that clears it gets the piece. */
@@ -109,6 +88,14 @@ const SENT = 0
 const markOf = (id: number): number => (id % 2 ** 30) + 1
 /** This word of the table is 1 when the pool has opened the file, too. It may fail to, for example if it has no free descriptor. */
 const IS_OPEN = 1
+
+/**
+ * A mailbox begins at byte `at` of the table, and has `LARGE` bytes. Its word `state` is 0 if it is closed, the mark of the message that it
+ * takes if it is open, and the negated length of the message if it is full.
+ */
+const MAILBOXES = { pool: { state: 16, at: LARGE }, rank: { state: 32, at: 2 * LARGE } } as const
+type Side = keyof typeof MAILBOXES
+type Mailbox = (typeof MAILBOXES)[Side]
 
 /** Gets at most `SLICE` bytes. The next message overwrites them. */
 export type WriteBytes = (bytes: Buffer, length: number) => void
@@ -124,8 +111,20 @@ export class PoolConnection {
   #chunks: Buffer[] = []
   #length = 0
   #wanted = 0
+  readonly #inbox: Mailbox
+  readonly #outbox: Mailbox
+  /** Messages, whichever way they took. */
+  #sent = 0
+  #received = 0
+  /** Until when this side expects a message, and whether the latest one came in time. */
+  #deadline = 0
+  #wasQuick = false
+  /** The number of the latest `expect` that has begun to poll. */
+  #polling = 0
 
-  constructor(write: WriteBytes, onMessage: OnMessage) {
+  constructor(side: Side, write: WriteBytes, onMessage: OnMessage) {
+    this.#inbox = MAILBOXES[side]
+    this.#outbox = MAILBOXES[side === 'pool' ? 'rank' : 'pool']
     this.#write = write
     this.#onMessage = onMessage
   }
@@ -183,12 +182,58 @@ export class PoolConnection {
         bytes.set(piece, at)
         at += piece.length
       }
+    if (this.#post(bytes, at, markOf(this.#sent++))) return
     if (at <= SLICE) this.#write(bytes, at)
     else for (const slice of slicesOf(bytes)) this.#write(slice, slice.length)
   }
 
+  /** Puts a message into the other side's mailbox. Returns false if that is not open for it. */
+  #post(bytes: Buffer, length: number, mark: number): boolean {
+    const { state, at } = this.#outbox
+    const table = this.#file?.table
+    if (length > LARGE || table?.words[state] !== mark) return false
+    bytes.copy(table.bytes, at, 0, length)
+    return Atomics.compareExchange(table.words, state, mark, -length) === mark
+  }
+
+  /** The other side may send a message within this time. If it did so the last time, this side polls for as long. */
+  expect(milliseconds: number): void {
+    const words = this.#words
+    if (words === undefined) return
+    this.#deadline = performance.now() + milliseconds
+    if (!this.#wasQuick) return
+    this.#open(words)
+    // What a task has left for the next turn runs before the next task.
+    inNextTurn(this.#poll, ++this.#polling)
+  }
+
+  #open(words: Int32Array): void {
+    Atomics.compareExchange(words, this.#inbox.state, 0, markOf(this.#received))
+  }
+
+  /** Runs in each turn of the event loop while the mailbox is open or full. */
+  readonly #poll = (polling: number): void => {
+    const words = this.#words
+    if (words === undefined || polling !== this.#polling) return
+    const { state } = this.#inbox
+    // Another process may need this core.
+    if ((words[state] as number) >= 0) (loadNative() as Native).yield()
+    if ((words[state] as number) < 0 || performance.now() >= this.#deadline) return this.collect()
+    this.#open(words)
+    inNextTurn(this.#poll, polling)
+  }
+
+  /** Closes the mailbox, and takes its message if it has one. */
+  collect(): void {
+    const table = this.#file?.table
+    const { state, at } = this.#inbox
+    const length = table === undefined ? 0 : -Atomics.exchange(table.words, state, 0)
+    if (table !== undefined && length > 0) this.#read(table.bytes, at, at + length)
+  }
+
   /** Takes the next bytes of the stream, which may be overwritten afterwards. */
   receive(bytes: Buffer, length = bytes.length): void {
+    this.collect()
     if (this.#length > 0) {
       this.#keep(bytes, 0, length)
       if (this.#length < this.#wanted) return
@@ -196,7 +241,12 @@ export class PoolConnection {
       length = bytes.length
       this.#length = 0
     }
-    let at = 0
+    this.#read(bytes, 0, length)
+  }
+
+  /** Passes the whole messages on, and keeps the rest. */
+  #read(bytes: Buffer, at: number, length: number): void {
+    this.#wasQuick = performance.now() < this.#deadline
     for (this.#wanted = HEAD_BYTES; length - at >= this.#wanted; this.#wanted = HEAD_BYTES) {
       const size = bytes.readDoubleLE(at + 32)
       this.#wanted += size
@@ -208,6 +258,7 @@ export class PoolConnection {
       const body = { bytes, offset: at + HEAD_BYTES, owned: false, memory: undefined }
       at += this.#wanted
       const value = type < 0 ? undefined : codec.unpack(type, body, size)
+      this.#received++
       this.#onMessage(kind, id, number, () => (type < 0 ? this.#load(-type) : value))
     }
     if (at < length) this.#keep(bytes, at, length)

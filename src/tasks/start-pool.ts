@@ -15,15 +15,7 @@ import { SLICE, type Enclosure } from '../protocol/control.ts'
 import type { FileOffer } from '../transport/shared-memory/memory-file.ts'
 import { CallQueue } from './call-queue.ts'
 import { Dealer } from './dealer.ts'
-import {
-  createPolling,
-  Topic,
-  PoolConnection,
-  socketPath,
-  writeTo,
-  type Exchange,
-  type PoolRequest,
-} from './pool-connection.ts'
+import { Topic, PoolConnection, socketPath, writeTo, type Exchange, type PoolRequest } from './pool-connection.ts'
 import { PoolState } from './pool-state.ts'
 import { checkSettings, createRemotes, POOL_OPTIONS, type PoolOptions, type Remotes } from './remotes.ts'
 import { RoomFile } from './rooms.ts'
@@ -66,6 +58,8 @@ const GRACE = 250
 const STUCK_GRACE = 1
 /** For so many milliseconds after a message of a rank, the pool assumes that the rank does not compute. */
 const FRESH = 1
+/** Milliseconds for which the pool polls for the result of a short task. */
+const POLL_TIME = 0.1
 /** Service managers signal all processes of a service, unless they are told otherwise. */
 const STOPPED =
   ' while the pool finished its calls; send that signal to this program alone (systemd: KillMode=mixed, pm2: --no-treekill)'
@@ -221,8 +215,6 @@ class RankProcess implements Worker {
   /** Sends a piece that waits for the rank's answer, because the pool could not withdraw it from the rank. */
   #sendHeld: (() => void) | undefined
   #heardAt = 0
-  /** For the results of calls that take next to no time. */
-  readonly #stayAwake = createPolling(0.1)
   /** Its latest order was a piece. */
   #hasNewPiece = false
   /** It has ended without reading all. */
@@ -237,6 +229,7 @@ class RankProcess implements Worker {
     this.places = pool.limits.concurrency
     this.#rank = rank
     this.connection = new PoolConnection(
+      'pool',
       (bytes, length) => this.#write(bytes, length),
       (kind, id, number, value) => this.#hear(kind, id, number, value()),
     )
@@ -267,6 +260,7 @@ class RankProcess implements Worker {
     const record = encoded ?? (isHeld ? packItem : encodeRecord)(isCall ? items[0] : items)
     const send = (): void => {
       this.#sendHeld = undefined
+      this.connection.expect(POLL_TIME)
       this.connection.sendRecord(isCall ? Topic.call : Topic.items, id, number, record)
       this.#hasNewPiece = true
     }
@@ -276,8 +270,8 @@ class RankProcess implements Worker {
   }
 
   permit(count: number): void {
+    this.connection.expect(POLL_TIME)
     this.#tell(Topic.take, 0, count)
-    this.#stayAwake()
   }
 
   withdraw(): boolean {
@@ -383,6 +377,7 @@ class RankProcess implements Worker {
     const socket = this.#socket
     // The socket has an error before it closes, if the rank has left something unread.
     if (socket?.closed === false) await new Promise((resolve) => socket.once('close', resolve))
+    this.connection.collect()
     return !(this.#hasNewPiece && this.#hasUnread)
   }
 

@@ -9,15 +9,7 @@ import { loadNative } from '../transport/native.ts'
 import { closeFile, createFile } from '../transport/shared-memory/memory-file.ts'
 import { setImmediate as inNextTurn } from '../transport/timers.ts'
 import { hasSurplus, leavePlace, takeCall } from './call-queue.ts'
-import {
-  createPolling,
-  Topic,
-  PoolConnection,
-  socketPath,
-  writeTo,
-  type Exchange,
-  type WriteBytes,
-} from './pool-connection.ts'
+import { Topic, PoolConnection, socketPath, writeTo, type Exchange, type WriteBytes } from './pool-connection.ts'
 import { shareWithPool } from './pool-state.ts'
 import { RoomFile } from './rooms.ts'
 import { perform, type Client, type Tasks } from './server.ts'
@@ -44,7 +36,8 @@ delete process.env['ZMPI_REPLACES']
 allowFailure()
 
 const native = loadNative()
-const stayAwake = createPolling(0.2)
+/** Milliseconds for which this rank polls for its next call, if calls follow each other closely. */
+const POLL_TIME = 0.2
 
 /** Tasks that have begun. */
 let begun = 0
@@ -79,6 +72,7 @@ const clientAt = (id: number, isQueued: boolean): Client => ({
     isClosing ||= reply.isFull === true
     const takesNext = isQueued && !isClosing && hasSurplus(queue as RoomFile)
     if (isQueued && !takesNext) leavePlace(queue as RoomFile, rank)
+    if (isLast && !takesNext) connection.expect(POLL_TIME)
     if (!isLast) connection.send(Topic.reply, id, 0, reply)
     else if (results.length !== 1 || thrown !== undefined || reply.isFull === true)
       connection.send(Topic.last, id, 0, { ...reply, takesNext })
@@ -87,7 +81,6 @@ const clientAt = (id: number, isQueued: boolean): Client => ({
     needed.delete(id)
     awaiting.delete(id)
     if (takesNext) kept++
-    else if (isNear) stayAwake()
     if (takesNext || hasNews()) goOnSoon()
     return false
   },
@@ -205,7 +198,7 @@ const isNear = await new Promise<boolean>((resolve) => {
   socket.once('connect', () => resolve(true)).once('error', () => resolve(false))
 })
 const stream = isNear ? overSocket() : overControl()
-const connection = new PoolConnection(stream.write, onMessage)
+const connection = new PoolConnection('rank', stream.write, onMessage)
 const file = isNear ? connection.createFile() : undefined
 const queue = isNear && settings.queue !== undefined ? RoomFile.open(settings.queue) : undefined
 // Else the system would have to clear memory for each large argument.

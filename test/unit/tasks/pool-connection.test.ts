@@ -1,4 +1,5 @@
 import { expect } from 'chai'
+import { setImmediate } from 'node:timers/promises'
 import { PoolConnection, Topic } from '../../../src/tasks/pool-connection.ts'
 
 describe('the connection between a pool and a rank', () => {
@@ -7,10 +8,12 @@ describe('the connection between a pool and a rank', () => {
       const results: unknown[] = []
       let streamed = 0
       const pool = new PoolConnection(
+        'pool',
         () => {},
         (_kind, _id, _number, value) => results.push(value()),
       )
       const rank = new PoolConnection(
+        'rank',
         (bytes, length) => {
           streamed += length
           pool.receive(bytes, length)
@@ -29,7 +32,7 @@ describe('the connection between a pool and a rank', () => {
 
   it('lets a rank begin only the pieces that the pool has not withdrawn, also after later ones were sent', () => {
     const ignore = (): void => {}
-    const [pool, rank] = [new PoolConnection(ignore, ignore), new PoolConnection(ignore, ignore)]
+    const [pool, rank] = [new PoolConnection('pool', ignore, ignore), new PoolConnection('rank', ignore, ignore)]
     const offer = rank.createFile()
     if (offer !== undefined) pool.openFile(offer)
     pool.send(Topic.call, 1)
@@ -38,5 +41,94 @@ describe('the connection between a pool and a rank', () => {
     const outcome = [isWithdrawn, rank.begin(1), rank.begin(2), pool.withdraw()]
     for (const side of [pool, rank]) side.close()
     expect(outcome).to.deep.equal([offer !== undefined, offer === undefined, true, false])
+  })
+
+  describe('while the pool polls', () => {
+    /** What the rank has written and the pool has not read. */
+    let stream: Buffer[] = []
+    let results: unknown[] = []
+    let pool: PoolConnection
+    let rank: PoolConnection
+    /** Only Linux has the file of the mailbox. */
+    let hasMailbox = false
+    const send = (result: unknown): void => rank.send(Topic.result, 1, 0, result)
+    const deliver = (): void => pool.receive(Buffer.concat(stream.splice(0)))
+
+    beforeEach(() => {
+      stream = []
+      pool = new PoolConnection(
+        'pool',
+        () => {},
+        (_kind, _id, _number, value) => results.push(value()),
+      )
+      rank = new PoolConnection(
+        'rank',
+        (bytes, length) => stream.push(Buffer.from(bytes.subarray(0, length))),
+        () => {},
+      )
+      const offer = rank.createFile()
+      hasMailbox = offer !== undefined
+      if (offer !== undefined) pool.openFile(offer)
+      pool.expect(Infinity)
+      send('in time')
+      deliver()
+      results = []
+      pool.expect(Infinity)
+    })
+
+    afterEach(() => {
+      for (const side of [pool, rank]) side.close()
+    })
+
+    it('carries a result without the stream', async () => {
+      send({ answer: 42 })
+      await setImmediate()
+      expect(results).to.deep.equal(hasMailbox ? [{ answer: 42 }] : [])
+      expect(stream).to.have.lengthOf(hasMailbox ? 0 : 1)
+    })
+
+    it('lets no message of the stream pass the one in the mailbox', () => {
+      for (const result of [1, 2, 3]) send(result)
+      deliver()
+      expect(results).to.deep.equal([1, 2, 3])
+    })
+
+    it('lets no message of the mailbox pass one in the stream', async () => {
+      send(1)
+      send(2)
+      await setImmediate()
+      pool.expect(Infinity)
+      send(3)
+      await setImmediate()
+      deliver()
+      expect(results).to.deep.equal([1, 2, 3])
+    })
+
+    it('carries results of each size around that of the mailbox', async () => {
+      const sent = Array.from({ length: 64 }, (_, less) => new Uint8Array(16 * 1024 - less).fill(less))
+      for (const result of sent) {
+        pool.expect(Infinity)
+        send(result)
+        await setImmediate()
+        deliver()
+      }
+      expect(results).to.deep.equal(sent)
+    })
+
+    it('runs what was left for the next turn before it takes a message', async () => {
+      void setImmediate().then(() => results.push('left'))
+      pool.expect(Infinity)
+      send(1)
+      await setImmediate()
+      deliver()
+      expect(results).to.deep.equal(['left', 1])
+    })
+
+    it('stops after its time, and then gets its messages from the stream', async () => {
+      pool.expect(0)
+      await setImmediate()
+      send(1)
+      expect(stream).to.have.lengthOf(1)
+    })
   })
 })
