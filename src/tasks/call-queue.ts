@@ -9,7 +9,7 @@
  */
 import { LARGE } from '../protocol/control.ts'
 import { readRecord, ROOMS, writeRecord, type Rooms } from './rooms.ts'
-import { encodeRecord } from './values.ts'
+import { encodeRecord, type Encoded } from './values.ts'
 import type { Source, Work } from './work.ts'
 
 const SLOTS = 128
@@ -97,7 +97,7 @@ export class CallQueue {
   add(work: Work, hasPlace: boolean): void {
     const { id, source, items } = work
     const { table } = this.#rooms
-    const record = work.encoded ?? encodeRecord(items[0])
+    const record = work.encoded ?? encodeArguments(items[0] as readonly unknown[])
     let slot = 0
     while (this.#calls[slot] !== undefined) slot++
     const room = record.length > LARGE ? (this.#rooms.store(record) as number) : 0
@@ -274,6 +274,12 @@ function firstSlot({ table: { words, doubles } }: Rooms): number {
   return first
 }
 
+/** A Buffer or a typed array that is the only argument travels without a list, as its own bytes. */
+function encodeArguments(values: readonly unknown[]): Encoded {
+  return encodeRecord(values.length === 1 && ArrayBuffer.isView(values[0]) ? values[0] : values)
+}
+
 function argumentsOf(rooms: Rooms, slot: number, room: number): unknown {
-  return room === 0 ? readRecord(rooms.table, VALUES + slot * LARGE) : rooms.load(room)
+  const value = room === 0 ? readRecord(rooms.table, VALUES + slot * LARGE) : rooms.load(room)
+  return ArrayBuffer.isView(value) ? [value] : value
 }

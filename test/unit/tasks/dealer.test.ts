@@ -1,5 +1,6 @@
 import { mock } from 'node:test'
 import { setImmediate } from 'node:timers/promises'
+import { inspect, isDeepStrictEqual } from 'node:util'
 import { expect } from 'chai'
 import { CallQueue, hasSurplus, leavePlace, takeCall } from '../../../src/tasks/call-queue.ts'
 import { Dealer } from '../../../src/tasks/dealer.ts'
@@ -353,6 +354,25 @@ describe('the dealer of a pool', () => {
       controller.abort()
       expect(await given).to.match(/it had not started$/)
       expect(worker.runAll()).to.deep.equal([{ n: 1 }])
+    })
+
+    it('gives a task its arguments as they were, also if an array of bytes is the only one', () => {
+      const { task } = tasksOf(dealer)
+      const only = taker(0)
+      const bytes = Buffer.from(Array.from({ length: 100_000 }, (_, i) => i))
+      const views = [
+        bytes,
+        bytes.subarray(3, 50_000),
+        Float64Array.from(bytes),
+        new Int16Array(),
+        new DataView(bytes.buffer, 1, 9),
+      ]
+      for (const values of [[], [[1]], [[bytes]], [bytes, 1], [bytes.buffer], ...views.map((view) => [view])]) {
+        void task.run(values as never)
+        only.take()
+        expect(isDeepStrictEqual(only.oldest?.items, [values]), inspect(values)).to.equal(true)
+        only.answer()
+      }
     })
 
     it('leaves uncopied arguments alone until their call is next', () => {
