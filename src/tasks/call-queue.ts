@@ -274,12 +274,13 @@ function firstSlot({ table: { words, doubles } }: Rooms): number {
   return first
 }
 
-/** A Buffer or a typed array that is the only argument travels without a list, as its own bytes. */
+/** A number, a Buffer or a typed array that is the only argument travels without a list, as its own bytes. */
 function encodeArguments(values: readonly unknown[]): Encoded {
-  return encodeRecord(values.length === 1 && ArrayBuffer.isView(values[0]) ? values[0] : values)
+  const [first] = values
+  return encodeRecord(values.length === 1 && (typeof first === 'number' || ArrayBuffer.isView(first)) ? first : values)
 }
 
 function argumentsOf(rooms: Rooms, slot: number, room: number): unknown {
   const value = room === 0 ? readRecord(rooms.table, VALUES + slot * LARGE) : rooms.load(room)
-  return ArrayBuffer.isView(value) ? [value] : value
+  return Array.isArray(value) ? value : [value]
 }

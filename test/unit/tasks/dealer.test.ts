@@ -356,7 +356,7 @@ describe('the dealer of a pool', () => {
       expect(worker.runAll()).to.deep.equal([{ n: 1 }])
     })
 
-    it('gives a task its arguments as they were, also if an array of bytes is the only one', () => {
+    it('gives a task its arguments as they were, also if a number or an array is the only one', () => {
       const { task } = tasksOf(dealer)
       const only = taker(0)
       const bytes = Buffer.from(Array.from({ length: 100_000 }, (_, i) => i))
@@ -367,7 +367,17 @@ describe('the dealer of a pool', () => {
         new Int16Array(),
         new DataView(bytes.buffer, 1, 9),
       ]
-      for (const values of [[], [[1]], [[bytes]], [bytes, 1], [bytes.buffer], ...views.map((view) => [view])]) {
+      for (const values of [
+        [],
+        [-0],
+        [NaN],
+        [undefined],
+        [[1]],
+        [[bytes]],
+        [bytes, 1],
+        [bytes.buffer],
+        ...views.map((view) => [view]),
+      ]) {
         void task.run(values as never)
         only.take()
         expect(isDeepStrictEqual(only.oldest?.items, [values]), inspect(values)).to.equal(true)
