@@ -20,7 +20,8 @@ interface Pool {
 }
 
 const CONCURRENCY = 20
-const WARM_ROUNDS = 100
+/** Rounds of at least 10,000 calls: see `warmUp`. */
+const WARM_ROUNDS: Readonly<Record<string, number>> = { waiting: 100, idle: 100, requests: 30 }
 
 /** @param concurrency tasks that a worker runs at once */
 const POOLS: Readonly<Record<string, (workers: number, concurrency: number) => Promise<Pool>>> = {
@@ -78,16 +79,22 @@ async function round(pool: Pool, work: string, size: number): Promise<void> {
   await Promise.all(Array.from({ length: 8 }, client))
 }
 
-/** A round of `idle` takes so long that the usual warm-up is over before Node has compiled the pool. A server's pool has run for longer. */
-async function warmUp(pool: Pool, size: number): Promise<void> {
-  for (let i = 0; i < WARM_ROUNDS; i++) await Promise.all(Array.from({ length: size }, () => pool.run('wait', 2)))
+/**
+ * Node compiles a pool during its first few thousand calls. The calls of some works take so long that the usual warm-up is over before
+ * that. A server's pool has run for longer.
+ */
+async function warmUp(pool: Pool, work: string, size: number): Promise<void> {
+  for (let i = 0; i < (WARM_ROUNDS[work] ?? 0); i++) {
+    if (work === 'idle') await Promise.all(Array.from({ length: size }, () => pool.run('wait', 2)))
+    else await round(pool, work, size)
+  }
 }
 
 const [contestant = '', workers, ...words] = process.argv.slice(2)
 for (const { name, work, points } of parseTasks(words)) {
   const pool = (await POOLS[contestant]?.(Number(workers), work === 'idle' ? CONCURRENCY : 1)) as Pool
   for (const point of points) {
-    if (work === 'idle') await warmUp(pool, point.size)
+    await warmUp(pool, work, point.size)
     const windows = batches(point, () => takeTurn(name, point.size))
     let next = windows.next()
     while (next.done !== true) {
