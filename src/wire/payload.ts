@@ -36,7 +36,7 @@ const FLOAT64 = 1 + TYPED_ARRAYS.indexOf(Float64Array)
 const SMALL_BYTES = 64
 /** The same for doubles in doubles, which need no view of the target's bytes. */
 const LOOP_BYTES = 256
-/** From here on a copy is quicker in memory that was not cleared before. */
+/** From here on the constructor of an array copies more quickly than `slice`, which clears the new memory first. */
 const UNCLEARED_BYTES = 32_768
 
 /** By code; what is missing is an object. */
@@ -104,11 +104,8 @@ export function take(code: number, body: Body, length: number): RawValue {
     bytes.buffer instanceof ArrayBuffer
   )
     return over(code, bytes.buffer, length)
-  if (length >= UNCLEARED_BYTES) {
-    const { value, memory } = allocate(code, length)
-    memory.set(bytes.subarray(offset, offset + length))
-    return value as RawValue
-  }
+  if (length >= UNCLEARED_BYTES)
+    return over(code, new Uint8Array(new Uint8Array(bytes.buffer, bytes.byteOffset + offset, length)).buffer, length)
   if (code === FLOAT64 && doubles !== undefined && ((offset | length) & 7) === 0)
     return doubles.slice(offset / 8, (offset + length) / 8)
   return copied(code, bytes, offset, length)
