@@ -203,7 +203,7 @@ export class PoolConnection {
     this.#deadline = performance.now() + milliseconds
     if (!this.#wasQuick) return
     this.#open(words)
-    // What a task has left for the next turn runs before the next task.
+    // A task may have called `setImmediate`. Polling begins anew, so that this callback runs before the next task.
     inNextTurn(this.#poll, ++this.#polling)
   }
 

@@ -115,7 +115,7 @@ describe('the connection between a pool and a rank', () => {
       expect(results).to.deep.equal(sent)
     })
 
-    it('runs what was left for the next turn before it takes a message', async () => {
+    it('lets earlier callbacks of setImmediate run before it takes a message', async () => {
       void setImmediate().then(() => results.push('left'))
       pool.expect(Infinity)
       send(1)
