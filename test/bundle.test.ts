@@ -49,6 +49,19 @@ describe('the bundle', () => {
       .and.not.include('false')
   })
 
+  for (const name of ['pool', 'shared', 'files', 'resume', 'session'])
+    it(`lets a program communicate while it imports zmpi/${name}`, async () => {
+      const words = ['-n', '1', program('importing.mjs'), `zmpi/${name}`, 'chunks/communication.js']
+      const { stdout, stderr } = await zmpirun(['--no-label', ...words])
+      expect(stdout, stderr).to.equal('imported\n')
+    })
+
+  it('lets a program communicate while it imports zeromq itself', async () => {
+    const words = ['-n', '2', '--transport', 'zmq', program('importing.mjs'), 'zeromq', 'zeromq/lib/index.js']
+    const { stdout, stderr } = await zmpirun(['--no-label', ...words])
+    expect(stdout, stderr).to.equal('imported\nimported\n')
+  })
+
   it('makes no rank of a launcher, an agent or a proxy: none of them loads what a program loads', () => {
     const folder = `${ROOT}dist/lib/launcher`
     const names = loadedBy(

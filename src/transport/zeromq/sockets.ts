@@ -11,9 +11,13 @@
  */
 import { randomUUID } from 'node:crypto'
 import { existsSync, readFileSync, readdirSync } from 'node:fs'
-import { capability, context, curveKeyPair, Dealer, Router, type SocketOptions } from 'zeromq'
+import { createRequire } from 'node:module'
+import type * as Zeromq from 'zeromq'
 import { valueOf } from '../../node-internals.ts'
 import type { Keys, Protection } from './keys.ts'
+
+// This file is loaded by `require`. An `import` would fail then, if the program's own `import('zeromq')` is under way.
+const { capability, context, curveKeyPair, Dealer, Router } = createRequire(import.meta.url)('zeromq') as typeof Zeromq
 
 /** For so many milliseconds at most, a closed socket and the end of the process wait for queued messages to leave. */
 const LINGER = 1000
@@ -98,7 +102,7 @@ const NOBODY = ['nobody', '']
 /** Receives the messages of all peers' `Outlet`s. Other than with a `Hub`, a pending `receive` can be ended. */
 export class ReceivingSocket extends Hub {
   readonly #wakeAddress = `inproc://zmpi-${randomUUID()}`
-  #waker: Dealer | undefined
+  #waker: Zeromq.Dealer | undefined
   /** The latest `receive`, until its message was taken. */
   #pending: Promise<Frames> | undefined
   /** Calls of `receiveNow` that have found nothing since then. */
@@ -184,7 +188,7 @@ export class Outlet extends Dealer {
     keys?: Pick<Keys, 'publicKey'> | 'none',
     lease?: number,
     largestFrame?: number,
-    prepare?: (own: Dealer) => void,
+    prepare?: (own: Zeromq.Dealer) => void,
   ) {
     super({ ...commonOptions(largestFrame, lease), ...clientOptions(keys), routingId: name, reconnectInterval: -1 })
     if (capability.draft === true) this.setInt32Option(RECONNECT_STOP, STOP_WHEN_REFUSED)
@@ -266,7 +270,7 @@ function clientOptions(keys: Pick<Keys, 'publicKey'> | 'none' = 'none') {
 
 /** Accepts connections of this user, and reports when one has ended. */
 class NotifyingRouter extends Router {
-  constructor(options: SocketOptions<Router>) {
+  constructor(options: Zeromq.SocketOptions<Zeromq.Router>) {
     super({ ...options, backlog: 4096 })
     if (capability.draft === true) this.setInt32Option(ROUTER_NOTIFY, NOTIFY_DISCONNECT)
     // Only processes of this user may connect, whatever the mode of the socket's file.
