@@ -323,6 +323,8 @@ export function pauseProcess(): void {
 export class ControlWriter {
   readonly #write: Write
   #rest: Buffer = Buffer.alloc(0)
+  /** Texts that follow the rest. To append each of them would copy all that waits. */
+  readonly #later: Buffer[] = []
   #timer: NodeJS.Timeout | undefined
 
   constructor(socket: Socket, write: Write = (bytes) => writeSync(descriptorOf(socket), bytes)) {
@@ -331,7 +333,7 @@ export class ControlWriter {
 
   /** Writes as far as there is room, and the rest a little later. Drops the text if the other side has gone. */
   write(text: string): void {
-    this.#rest = Buffer.concat([this.#rest, Buffer.from(text)])
+    this.#later.push(Buffer.from(text))
     if (this.#timer === undefined) this.#try()
   }
 
@@ -346,14 +348,21 @@ export class ControlWriter {
   #try(): void {
     clearTimeout(this.#timer)
     this.#timer = undefined
-    const before = this.#rest.length
+    let hasWritten = false
     try {
-      while (this.#rest.length > 0) this.#rest = this.#rest.subarray(this.#write(this.#rest))
+      for (; this.#rest.length > 0 || this.#later.length > 0; hasWritten = true) {
+        if (this.#rest.length === 0) this.#rest = Buffer.concat(this.#later.splice(0))
+        this.#rest = this.#rest.subarray(this.#write(this.#rest))
+      }
     } catch (error) {
+      if ((error as NodeJS.ErrnoException).code === 'EAGAIN') {
+        // If something was written, the other side is reading: on macOS, a channel holds only 8 KiB.
+        this.#timer = setTimeout(() => this.#try(), hasWritten ? 0 : PAUSE).unref()
+        return
+      }
       // Any other error means that nobody listens any more: the end of the channel tells.
-      if ((error as NodeJS.ErrnoException).code !== 'EAGAIN') this.#rest = Buffer.alloc(0)
-      // The other side is reading: on macOS, a channel holds only 8 KiB.
-      else this.#timer = setTimeout(() => this.#try(), this.#rest.length < before ? 0 : PAUSE).unref()
+      this.#rest = Buffer.alloc(0)
+      this.#later.length = 0
     }
   }
 }

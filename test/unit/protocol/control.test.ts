@@ -1,14 +1,17 @@
 import { expect } from 'chai'
 import { mkdtempSync, rmSync } from 'node:fs'
+import { Socket } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import {
+  ControlWriter,
   encodeLine,
   enclosureOf,
   LineDecoder,
   type AgentMessage,
   type RankMessage,
 } from '../../../src/protocol/control.ts'
+import { cpuSecondsOf } from '../../support/cpu.ts'
 
 const MESSAGES: readonly (RankMessage | AgentMessage)[] = [
   { type: 'open', address: 'ipc:///tmp/job/3', host: 'naïve host \u2028 😀' },
@@ -69,6 +72,26 @@ describe('control channel', () => {
     const decoder = new LineDecoder<unknown>((message) => read.push(message))
     decoder.push(STREAM.slice(0, -1))
     expect(read).to.have.length(MESSAGES.length - 1)
+  })
+
+  it('keeps thousands of lines in order while it is full, and does not slow down', () => {
+    const written: Buffer[] = []
+    let room = 150
+    const writer = new ControlWriter(new Socket(), (bytes) => {
+      if (room === 0) throw Object.assign(new Error('full'), { code: 'EAGAIN' })
+      const part = bytes.subarray(0, room)
+      room -= part.length
+      written.push(part)
+      return part.length
+    })
+    const lines = Array.from({ length: 50_000 }, (_, n) => `${n}\n`.padStart(100))
+    const seconds = cpuSecondsOf(() => {
+      for (const line of lines) writer.write(line)
+    })
+    room = 2 ** 30
+    writer.finishNow()
+    expect(Buffer.concat(written).toString() === lines.join('')).to.equal(true)
+    expect(seconds).to.be.below(2)
   })
 
   it('passes over empty lines', () => {
