@@ -143,21 +143,25 @@ export class Keeper {
 
 interface KeptWait {
   readonly rank: number
-  readonly number: number
   readonly reply: (gone?: readonly number[]) => void
 }
 
 function keep(members: readonly number[], { gone }: Keeper): Kept {
   /** Ranks that may still put items. */
   const open = new Set(members.filter((rank) => !gone.includes(rank)))
-  const waiting: KeptWait[] = []
+  /** By their ranks and numbers, the oldest first. */
+  const waiting = new Map<string, KeptWait>()
   /** Calls of `wake` that have not ended a wait yet. */
   let wakes = 0
 
   const deliver = (more = 0): void => {
     wakes += more
-    for (; waiting.length > 0 && wakes > 0; wakes--) waiting.shift()?.reply(gone)
-    if (open.size === 0) for (const { reply } of waiting.splice(0)) reply()
+    for (const [key, { reply }] of waiting) {
+      if (wakes === 0 && open.size > 0) return
+      waiting.delete(key)
+      reply(wakes > 0 ? gone : undefined)
+      wakes = Math.max(0, wakes - 1)
+    }
   }
   const wake = (): void => deliver(1)
   const end = (rank: number): void => {
@@ -176,19 +180,20 @@ function keep(members: readonly number[], { gone }: Keeper): Kept {
     wait: (rank, known: number, number: number) =>
       new Promise<readonly number[] | undefined>((reply) => {
         if (known !== gone.length) return reply(gone)
-        waiting.push({ rank, number, reply })
+        waiting.set(`${rank} ${number}`, { rank, reply })
         deliver()
       }),
     /** The rank does not wait any more. If it was woken meanwhile, another one is. */
     giveUp(rank, number: number) {
-      const index = waiting.findIndex((wait) => wait.rank === rank && wait.number === number)
-      if (index < 0) return wake()
-      for (const { reply } of waiting.splice(index, 1)) reply(gone)
+      const key = `${rank} ${number}`
+      waiting.get(key)?.reply(gone)
+      if (!waiting.delete(key)) wake()
     },
     ended: () => gone,
     left(rank) {
       // It may have changed something and woken nobody.
-      for (const each of waiting.splice(0)) if (each.rank !== rank) each.reply(gone)
+      for (const each of waiting.values()) if (each.rank !== rank) each.reply(gone)
+      waiting.clear()
       end(rank)
     },
   }

@@ -61,6 +61,20 @@ describe('the keeper of shared state', () => {
     ])
   })
 
+  it('wakes the oldest wait that was not given up, and another one if the woken one gives up', async () => {
+    for (const rank of [0, 1]) for (const number of [0, 1]) ask(rank, 'lock', 'wait', 0, number)
+    const woken = async (rank: number, method: string, ...values: unknown[]): Promise<number[]> => {
+      ask(rank, 'lock', method, ...values)
+      await setImmediate()
+      return answers.splice(0).flatMap(([who, answer]) => (Array.isArray(answer) ? [who] : []))
+    }
+    expect(await woken(1, 'giveUp', 0)).to.deep.equal([1])
+    expect(await woken(1, 'wake')).to.deep.equal([0])
+    expect(await woken(0, 'giveUp', 0)).to.deep.equal([0])
+    expect(await woken(0, 'wake')).to.deep.equal([1])
+    expect(await woken(0, 'wake')).to.deep.equal([])
+  })
+
   it('ends a queue when all ranks have called end or ended', async () => {
     ask(0, 'queue', 'wait', 0)
     ask(0, 'queue', 'end')
