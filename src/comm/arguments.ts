@@ -2,7 +2,6 @@
  * Checks of arguments. Each throws before anything is sent, and names the argument, its value and what is legal: a `RangeError`
  * for a number out of range, a `TypeError` for anything that is no number.
  */
-import { setMaxListeners } from 'node:events'
 import { refusal, refuse } from '../errors.ts'
 import type { Limits } from '../p2p/waits.ts'
 import { checkUnknown, misplacedRoot, noOptions, objectAsRank } from './misuse.ts'
@@ -104,10 +103,7 @@ export function limitsOf(
   if (signal === undefined && timeout === undefined) return undefined
   if (timeout !== undefined && !(typeof timeout === 'number' && timeout >= 0 && timeout <= TAG_MAX))
     throw refuse('timeout', timeout, `milliseconds 0 … ${TAG_MAX}`)
-  if (signal !== undefined) {
-    if (!(signal instanceof AbortSignal)) throw new TypeError(refusal('signal', signal, 'an AbortSignal'))
-    // Node warns of more than ten listeners, because they may be forgotten. Each operation removes its own.
-    setMaxListeners(0, signal)
-  }
+  if (signal !== undefined && !(signal instanceof AbortSignal))
+    throw new TypeError(refusal('signal', signal, 'an AbortSignal'))
   return { signal, timeout }
 }

@@ -1,4 +1,5 @@
 /** Operations that wait: what may end them early, how many there are, which memory they use, and whether a receive polls first. */
+import { onAbort } from '../abort.ts'
 import { isTimed } from '../node-internals.ts'
 import type { Transport } from '../transport/transport.ts'
 import type { Cause } from './operation.ts'
@@ -41,7 +42,7 @@ export class Supervision {
     // Node.js does not wait for the timer of `AbortSignal.timeout()`. An operation waits for it.
     const life = signal !== undefined && isTimed(signal) ? setInterval(() => {}, LONGEST) : undefined
     let isOver = false
-    const onAbort = (): void => {
+    const abort = (): void => {
       if (isOver) return
       stop()
       fire({ code: 'ERR_ABORTED', text: 'was aborted', reason: signal?.reason })
@@ -52,10 +53,10 @@ export class Supervision {
       this.#watches--
       if (timer !== undefined) clearTimeout(timer)
       clearInterval(life)
-      signal?.removeEventListener('abort', onAbort)
+      forgetSignal?.()
     }
-    if (signal?.aborted === true) queueMicrotask(onAbort)
-    else signal?.addEventListener('abort', onAbort)
+    const forgetSignal = signal?.aborted === false ? onAbort(signal, abort) : undefined
+    if (signal?.aborted === true) queueMicrotask(abort)
     return stop
   }
 }

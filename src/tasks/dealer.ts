@@ -11,12 +11,13 @@
  *
  * If workers share a `CallQueue` with the dealer, the next calls wait there, and these workers take them themselves: see `Takers`.
  */
+import { onAbort } from '../abort.ts'
 import { MpiError } from '../errors.ts'
 import { setImmediate as inNextTurn } from '../transport/timers.ts'
 import type { CallQueue } from './call-queue.ts'
 import { Takers } from './takers.ts'
 import { nameValue, reviveThrown } from './thrown.ts'
-import { onAbort, WorkerState, type Readiness, type Reply, type Source, type Work, type Worker } from './work.ts'
+import { WorkerState, type Readiness, type Reply, type Source, type Work, type Worker } from './work.ts'
 
 /** Milliseconds for the items of a map that travel together, and for the few towards the end. */
 const PIECE_TIME = 4
@@ -42,6 +43,8 @@ export class Dealer {
   readonly #workers = new Map<Worker, WorkerState>()
   /** Sources that may have works, in turn. */
   readonly #line = new Set<Source>()
+  /** Those of them that are calls. They are few, but a program may have thousands of maps. */
+  readonly #calls = new Set<Source>()
   /** Works whose worker has died or left them. */
   readonly #again = new Set<Work>()
   /** Milliseconds for one item of each task. */
@@ -92,8 +95,13 @@ export class Dealer {
   }
 
   offer(source: Source): void {
-    this.#line.add(source)
+    this.#lineUp(source)
     this.#deal(true)
+  }
+
+  #lineUp(source: Source): void {
+    this.#line.add(source)
+    if (source.isCall) this.#calls.add(source)
   }
 
   /** Whether a further call may wait, if `limit` others may for which no worker has a place. */
@@ -163,7 +171,7 @@ export class Dealer {
 
   get #waitingCalls(): number {
     let calls = 0
-    for (const { isCall, remaining } of this.#line) if (isCall) calls += remaining
+    for (const { remaining } of this.#calls) calls += remaining
     for (const { source } of this.#again) if (source.isCall) calls++
     for (const { ahead } of this.#workers.values()) calls += ahead
     return calls + (this.queue?.size ?? 0)
@@ -217,8 +225,7 @@ export class Dealer {
     const { sent, worker } = state
     if (sent === undefined || worker.withdraw?.() !== true) return
     sent.withdrawals++
-    state.works.delete(sent.id)
-    state.endStart(sent)
+    state.end(sent)
     this.#release(sent)
   }
 
@@ -266,23 +273,22 @@ export class Dealer {
   }
 
   get #hasMaps(): boolean {
-    for (const { isCall } of this.#line) if (!isCall) return true
-    return false
+    return this.#line.size > this.#calls.size
   }
 
   /** Moves the next calls into the queue. */
   #fill(takers: Takers): void {
     const { queue } = takers
     takers.sweep()
-    if (this.#line.size === 0) return
+    if (this.#calls.size === 0) return
     const { places } = this
     // While a map waits, each call has its round, or the map would never have its turn.
     const room = this.#hasMaps ? 0 : this.#room
     // A source that goes to the end of the line comes again in this loop.
-    for (const source of this.#line) {
+    for (const source of this.#calls) {
       if (queue.isFull || this.#isPausing) return
       const most = places * (QUEUED + QUEUE_TIME / (this.#pace.get(source.task) ?? Infinity))
-      if (!source.isCall || queue.countOf(source) >= most) continue
+      if (queue.countOf(source) >= most) continue
       const call = this.#nextOf(source)
       if (call === undefined) continue
       call.id = ++this.#latestId
@@ -332,10 +338,11 @@ export class Dealer {
   /** The source has its turn, and goes to the end of the line. */
   #nextOf(source: Source): Work | undefined {
     this.#line.delete(source)
+    this.#calls.delete(source)
     const work = source.next(source.options.chunkSize ?? this.#fit(source))
     if (work === undefined) return undefined
     source.size = work.items.length
-    if (source.remaining > 0) this.#line.add(source)
+    if (source.remaining > 0) this.#lineUp(source)
     return work
   }
 
@@ -427,16 +434,18 @@ export class Dealer {
     const { done, isOver } = work
     if (results.length > 0) this.#notePace(work.source.task, time / results.length)
     work.done += results.length
-    if (!isOver) this.#done += results.length
+    if (!isOver) {
+      this.#done += results.length
+      state.left -= results.length
+    }
     if (thrown !== undefined && !isOver) {
       this.#abandon(work)
       void reviveThrown(thrown, this.#tasks).then(work.reject)
     }
     state.isClosing ||= isFull
     if (isLast) {
-      state.works.delete(id)
+      state.end(work)
       this.#release(work)
-      state.endStart(work)
       if (takesNext) state.permits++
       this.#judge(state)
       // The worker goes on while the program gets the results.
@@ -455,12 +464,13 @@ export class Dealer {
     clearTimeout(work.timer)
     work.forgetSignal?.()
     work.worker = undefined
-    work.isOverdue = false
     if (work.source.isOver) this.#abandon(work)
     else if (work.left > 0) this.#again.add(work)
   }
 
   #abandon(work: Work): void {
+    const state = work.worker && this.#workers.get(work.worker)
+    if (state !== undefined) state.left -= work.left
     this.#failed += work.left
     work.isOver = true
   }
@@ -496,7 +506,7 @@ export class Dealer {
     const check = (): void => {
       const state = this.#workers.get(worker)
       if (state === undefined || work.worker !== worker) return
-      work.isOverdue = true
+      state.overdue.add(work)
       this.#judge(state)
       this.#deal()
     }
@@ -506,7 +516,8 @@ export class Dealer {
 
   /** Ends a worker that is to be replaced, if it has nothing to do but tasks that were given up. */
   #judge(state: WorkerState): void {
-    const { works, overdue, worker } = state
+    const { works, worker } = state
+    const overdue = state.overdue.size
     if (overdue > 0 && 2 * overdue >= worker.places) state.isClosing = true
     if (overdue === 0 && !state.isClosing) return
     if (!state.isClosing && overdue < works.size) return this.#watch(state)
@@ -524,7 +535,7 @@ export class Dealer {
     if (state.watch !== undefined) return
     const ask = (): void => {
       const { worker, overdue, isBlocked, unanswered } = state
-      if (overdue === 0 && !isBlocked) {
+      if (overdue.size === 0 && !isBlocked) {
         clearInterval(state.watch)
         state.watch = undefined
         return
@@ -532,7 +543,7 @@ export class Dealer {
       state.unanswered++
       if (unanswered < STEPS) return worker.ask?.()
       if (unanswered === STEPS && isBlocked) worker.warn?.(BLOCKED)
-      if (overdue > 0 || state.hasCostWork) this.#end(state, SILENT)
+      if (overdue.size > 0 || state.hasCostWork) this.#end(state, SILENT)
     }
     state.unanswered = 0
     state.watch = setInterval(ask, STEP).unref()
@@ -541,7 +552,7 @@ export class Dealer {
 
   #end({ worker, overdue, isBlocked }: WorkerState, how: string): void {
     this.died(worker, how)
-    worker.end?.(overdue > 0 || isBlocked)
+    worker.end?.(overdue.size > 0 || isBlocked)
   }
 
   /**

@@ -1,13 +1,14 @@
 /** The functions by which a program calls its tasks: a call is a promise, a map is many calls in few messages. */
-import { AsyncLocalStorage } from 'node:async_hooks'
+import { AsyncResource } from 'node:async_hooks'
 import { inspect } from 'node:util'
+import { onAbort } from '../abort.ts'
 import { MpiError } from '../errors.ts'
 import { misspeltOption } from '../nearest.ts'
 import type { Dealer } from './dealer.ts'
 import { refuseNested } from './server.ts'
 import { nameValue } from './thrown.ts'
 import { copyOfFew, packItem } from './values.ts'
-import { onAbort, Work, type Source } from './work.ts'
+import { Work, type Source } from './work.ts'
 
 export interface PoolOptions {
   /** How often a call or an item may run again when its rank has died. @default 0, and for calls and maps what their pool has */
@@ -224,8 +225,8 @@ class MapItems implements Source {
   isOver = false
   readonly #source: ItemSource
   readonly #dealer: Dealer
-  /** Runs a function of the program in the asynchronous context in which the map was called. */
-  readonly #inContext = AsyncLocalStorage.snapshot()
+  /** Functions of the program run in the asynchronous context in which the map was called. */
+  readonly #context = new AsyncResource('zmpi.map')
   readonly #forgetSignal: (() => void) | undefined
   /** The next item of an asynchronous source, or that it is on its way. */
   #step: IteratorResult<unknown> | 'awaited' | undefined
@@ -279,7 +280,7 @@ class MapItems implements Source {
     const isFull = this.#given - this.#read + share > this.#window
     if (isFull || share < most) this.#isHeld = true
     if (isFull || this.isOver || this.#step === 'awaited') return undefined
-    const items = this.#inContext(() => this.#takeItems(Math.min(most, share)))
+    const items = this.#context.runInAsyncScope(() => this.#takeItems(Math.min(most, share)))
     if (this.isOver || items.length === 0) return undefined
     const first = this.#given
     this.#given += items.length
@@ -324,7 +325,7 @@ class MapItems implements Source {
     this.#done += part.results.length
     const { onProgress } = this.options
     try {
-      if (onProgress !== undefined) this.#inContext(onProgress, this.#done, this.#total)
+      if (onProgress !== undefined) this.#context.runInAsyncScope(onProgress, undefined, this.#done, this.#total)
     } catch (error) {
       return this.fail(error)
     }
@@ -366,7 +367,7 @@ class MapItems implements Source {
     if (this.#given < this.#total) {
       // Its `finally` is the program's. An error there has nobody to go to but the one who waits for the map.
       try {
-        const returned = this.#inContext(() => this.#source.items.return?.())
+        const returned = this.#context.runInAsyncScope(() => this.#source.items.return?.())
         if (returned instanceof Promise) returned.catch(() => {})
       } catch {}
     }

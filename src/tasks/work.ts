@@ -1,5 +1,4 @@
 /** The `Dealer` takes works from sources and gives them to workers. This file describes all three, and the state of a worker. */
-import { setMaxListeners } from 'node:events'
 import type { Thrown } from './thrown.ts'
 import type { Encoded } from './values.ts'
 
@@ -75,8 +74,12 @@ const CHECKS = 2
 /** The dealer keeps one for each worker: its works, its permits and its signs of life. */
 export class WorkerState {
   readonly worker: Worker
-  /** By their numbers. */
+  /** By their numbers. While the program makes many calls at once, it reads no replies, and thousands of finished works may be here. */
   readonly works = new Map<number, Work>()
+  /** Calls and items of these works for which somebody waits. */
+  left = 0
+  /** Works that still run though they were given up some time ago. */
+  readonly overdue = new Set<Work>()
   /** Works whose task has neither ended nor returned a promise. */
   readonly starting = new Set<Work>()
   /** The work that was sent to it, while that is starting. */
@@ -145,37 +148,34 @@ export class WorkerState {
 
   /** Calls and items for which somebody waits. */
   get running(): number {
-    return this.#left - this.ahead
+    return this.left - this.ahead
   }
 
   /** Calls that count as waiting, until the replies of the calls before them were read. */
   get ahead(): number {
     const beyond = this.works.size - this.worker.places
-    return beyond > 0 ? Math.min(beyond, this.#left) : 0
-  }
-
-  get #left(): number {
-    let all = 0
-    for (const { left } of this.works.values()) all += left
-    return all
+    return beyond > 0 ? Math.min(beyond, this.left) : 0
   }
 
   begin(work: Work): void {
     work.worker = this.worker
     this.works.set(work.id, work)
     this.starting.add(work)
+    this.left += work.left
+  }
+
+  /** It does no more for the work. */
+  end(work: Work): void {
+    this.works.delete(work.id)
+    this.overdue.delete(work)
+    this.left -= work.left
+    this.endStart(work)
   }
 
   /** The work does not keep the worker from beginning another one any more. */
   endStart(work: Work): void {
     this.starting.delete(work)
     if (this.sent === work) this.sent = undefined
-  }
-
-  get overdue(): number {
-    let overdue = 0
-    for (const { isOverdue } of this.works.values()) if (isOverdue) overdue++
-    return overdue
   }
 }
 
@@ -228,8 +228,6 @@ export class Work {
   /** Nobody waits for it any more. It is counted as failed. */
   isOver = false
   worker: Worker | undefined
-  /** It still runs though it was given up some time ago. */
-  isOverdue = false
   /** Ends an item of a map that takes too long. */
   timer: NodeJS.Timeout | undefined
   forgetSignal: (() => void) | undefined
@@ -246,12 +244,4 @@ export class Work {
   get left(): number {
     return this.isOver ? 0 : this.items.length - this.done
   }
-}
-
-/** Calls back when the signal is aborted. Returns the function that ends this. */
-export function onAbort(signal: AbortSignal, callback: () => void): () => void {
-  // Node warns of more than ten listeners, because they may be forgotten. Each call removes its own.
-  setMaxListeners(0, signal)
-  signal.addEventListener('abort', callback)
-  return () => signal.removeEventListener('abort', callback)
 }

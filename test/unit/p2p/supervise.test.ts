@@ -1,3 +1,4 @@
+import { getEventListeners } from 'node:events'
 import { expect } from 'chai'
 import type { Cause } from '../../../src/p2p/operation.ts'
 import { Supervision } from '../../../src/p2p/waits.ts'
@@ -34,6 +35,21 @@ describe('supervision', () => {
     controller.abort('enough')
     expect(causes).to.deep.equal([{ code: 'ERR_ABORTED', text: 'was aborted', reason: 'enough' }])
     expect(supervision.isAny).to.equal(false)
+  })
+
+  it('has one listener at a signal for all that waits, and none afterwards', () => {
+    const supervision = new Supervision()
+    const controller = new AbortController()
+    const { signal } = controller
+    const aborted: number[] = []
+    const begin = () => [0, 1, 2].map((n) => supervision.supervise({ signal }, () => aborted.push(n)))
+    for (const stop of begin()) stop()
+    expect(getEventListeners(signal, 'abort')).to.have.length(0)
+    begin()[1]?.()
+    expect(getEventListeners(signal, 'abort')).to.have.length(1)
+    controller.abort()
+    expect(aborted).to.deep.equal([0, 2])
+    expect(getEventListeners(signal, 'abort')).to.have.length(0)
   })
 
   it('sees a signal that has fired already, but not within the call', async () => {

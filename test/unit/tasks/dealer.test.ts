@@ -1,3 +1,4 @@
+import { getEventListeners } from 'node:events'
 import { mock } from 'node:test'
 import { setImmediate } from 'node:timers/promises'
 import { inspect, isDeepStrictEqual } from 'node:util'
@@ -6,6 +7,7 @@ import { CallQueue, hasSurplus, leavePlace, takeCall } from '../../../src/tasks/
 import { Dealer } from '../../../src/tasks/dealer.ts'
 import { createRemotes, type Remote } from '../../../src/tasks/remotes.ts'
 import type { Piece, Worker } from '../../../src/tasks/work.ts'
+import { cpuSecondsOf } from '../../support/cpu.ts'
 import { FakeRooms } from './fake-rooms.ts'
 
 /** A worker that answers when the test says so. */
@@ -192,6 +194,17 @@ describe('the dealer of a pool', () => {
     expect(await Promise.all(calls)).to.deep.equal([1, 2, 3])
   })
 
+  it('has one listener at a signal for all calls and maps, and none afterwards', async () => {
+    const { task } = tasksOf(dealer)
+    const worker = new FakeWorker(dealer, 'rank 0')
+    const { signal } = new AbortController()
+    const all = Promise.all([task.map([1], { signal }), task.run([2], { signal }), task.run([3], { signal })])
+    expect(getEventListeners(signal, 'abort')).to.have.length(1)
+    while (worker.pieces.size > 0) worker.answer()
+    expect(await all).to.deep.equal([[1], 2, 3])
+    expect(getEventListeners(signal, 'abort')).to.have.length(0)
+  })
+
   it('replaces a worker that has done enough when its other tasks are done', () => {
     const { task } = tasksOf(dealer)
     const worker = new FakeWorker(dealer, 'rank 0', 2)
@@ -274,6 +287,33 @@ describe('the dealer of a pool', () => {
         expect([worker.permits, worker.take()]).to.deep.equal([1, n])
         worker.finish(false)
       }
+    })
+
+    // These two take a tenth of their limit. If each step looked at all calls or maps, they would take several times the limit.
+    it('does not slow down when a worker has finished thousands of calls whose replies were not read', () => {
+      const { task } = tasksOf(dealer, { queueLimit: 1e6 })
+      const worker = taker(0)
+      const seconds = cpuSecondsOf(() => {
+        const replies = Array.from({ length: 60_000 }, (_, n) => {
+          void task(n)
+          worker.take()
+          return worker.finish(false)
+        })
+        for (const deliver of replies) deliver()
+      })
+      expect(dealer.state).to.include({ running: 0, waiting: 0, done: 60_000 })
+      expect(seconds).to.be.below(6)
+    })
+
+    it('does not slow down when thousands of maps wait', () => {
+      const { task } = tasksOf(dealer, { queueLimit: 1e6 })
+      const worker = taker(0)
+      const seconds = cpuSecondsOf(() => {
+        for (let n = 0; n < 30_000; n++) void Promise.all([task(n), task.map([n])])
+        worker.runAll()
+      })
+      expect(dealer.state).to.include({ running: 0, waiting: 0, done: 60_000 })
+      expect(seconds).to.be.below(10)
     })
 
     it('gives a map its turn, although further calls come for which places are free', () => {

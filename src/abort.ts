@@ -1,0 +1,23 @@
+/**
+ * Many operations may share one `AbortSignal`. Node searches all listeners of a signal whenever it adds or removes one, and warns of more
+ * than ten. So zmpi adds only one listener to a signal, for as long as any operation waits.
+ */
+
+const callbacks = new WeakMap<AbortSignal, Set<() => void>>()
+
+/** Calls back when the signal is aborted. Returns the function that ends this. Each call needs a callback of its own. */
+export function onAbort(signal: AbortSignal, callback: () => void): () => void {
+  const all = callbacks.get(signal) ?? new Set()
+  if (all.size === 0) {
+    callbacks.set(signal, all)
+    signal.addEventListener('abort', callAll)
+  }
+  all.add(callback)
+  return () => {
+    if (all.delete(callback) && all.size === 0) signal.removeEventListener('abort', callAll)
+  }
+}
+
+function callAll(this: AbortSignal): void {
+  for (const callback of callbacks.get(this) ?? []) callback()
+}
