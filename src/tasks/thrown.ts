@@ -1,23 +1,35 @@
 /**
- * Carries what a task throws from the rank that runs it to the rank that called it. A message keeps message, stack and own
- * properties of an error, but only the classes of the language. So the name and the source text of any other class travel
- * along, and the caller's process looks its own copy of that class up.
+ * Carries what a task throws from the rank that runs it to the rank that called it. A message keeps message, stack and enumerable
+ * properties of an error, but only the classes of the language. So the names and the source texts of its classes travel along, and the
+ * caller's process looks its own copies of them up. The same holds for the errors within it, such as its cause.
  */
-import { inspect } from 'node:util'
+import { inspect, types } from 'node:util'
+import { readOr } from '../errors.ts'
 import { findClasses } from '../node-internals.ts'
 import { codec } from './values.ts'
 
 export interface Thrown {
   readonly value: unknown
-  /** Of an error whose class is not one of the language's. */
-  readonly type?: { readonly name: string; readonly source: string }
+  /** Of the value and of the errors within it. */
+  readonly details: readonly ErrorDetails[]
   readonly place: string
   readonly rank: number
 }
 
+/** What a message does not keep of an error. */
+interface ErrorDetails {
+  /** A part of the thrown value. A message keeps shared references. */
+  readonly error: Error
+  /** Its class and the parents of that, without `Error`. */
+  readonly classes: readonly ClassText[]
+  /** Properties that are not enumerable, and the values of its classes' getters, which may read private fields. */
+  readonly hidden: ReadonlyMap<string, unknown>
+}
+
+type ClassText = readonly [name: string, source: string]
 type ErrorClass = new (...values: never[]) => Error
 
-/** By their source texts. */
+/** By the texts of their names and sources. */
 const known = new Map<string, Promise<ErrorClass>>()
 
 /** If a message cannot carry one of the values, the error about that value, by a name that its caller knows. Else the error itself. */
@@ -34,12 +46,43 @@ export function nameValue(error: unknown, name: string, values: readonly unknown
   return error
 }
 
+/** Further errors within an error keep only what a message keeps. */
+const MOST_ERRORS = 100
+
 /** Any message can carry what this returns. @param place the rank and what it ran, for people */
-export function describeThrown(value: unknown, rank: number, place: string): Thrown {
-  const type = value instanceof Error ? (value.constructor as ErrorClass | undefined) : undefined
-  const isOwn = typeof type === 'function' && Reflect.get(globalThis, type.name) !== type && type.name !== 'NodeError'
-  const thrown = { value: sendable(value), rank, place }
-  return isOwn ? { ...thrown, type: { name: type.name, source: String(type) } } : thrown
+export function describeThrown(thrown: unknown, rank: number, place: string): Thrown {
+  const copies = new Map<unknown, object>()
+  const value = sendable(thrown, copies)
+  const details: ErrorDetails[] = []
+  const errors = new Set([thrown].filter(isError))
+  // The loop also reaches the errors that it adds.
+  for (const error of errors) {
+    const { classes, hidden } = describeClasses(error)
+    for (const [key, { value: own, enumerable }] of Object.entries(Object.getOwnPropertyDescriptors(error))) {
+      if (enumerable === false && key !== 'stack' && isData(own)) hidden.set(key, sendable(own, copies))
+      for (const inner of Array.isArray(own) ? (own as unknown[]) : [own])
+        if (isError(inner) && errors.size < MOST_ERRORS) errors.add(inner)
+    }
+    details.push({ error: sendable(error, copies) as Error, classes, hidden })
+  }
+  return { value, details, rank, place }
+}
+
+/** The classes of an error, and the values of their getters that a message carries. */
+function describeClasses(error: Error): { readonly classes: ClassText[]; readonly hidden: Map<string, unknown> } {
+  const prototypes: object[] = []
+  for (let next: unknown = error; (next = Object.getPrototypeOf(next)) !== null;) prototypes.push(next as object)
+  const classes: ClassText[] = []
+  const hidden = new Map<string, unknown>()
+  // The last two are those of Error and Object.
+  for (const prototype of prototypes.slice(0, -2))
+    for (const [key, property] of Object.entries(Object.getOwnPropertyDescriptors(prototype))) {
+      const type: unknown = key === 'constructor' ? property.value : undefined
+      if (typeof type === 'function' && type.name !== 'NodeError') classes.push([type.name, String(type)])
+      const value: unknown = property.get && readOr(undefined, () => Reflect.get(error, key) as unknown)
+      if (value !== undefined && isCarried(value)) hidden.set(key, value)
+    }
+  return { classes, hidden }
 }
 
 /** Deeper within an error, there is text in place of what a message cannot carry. */
@@ -50,26 +93,36 @@ const DEEPEST = 10
  * @param copies by their originals, which may lead to each other
  */
 function sendable(value: unknown, copies = new Map<unknown, object>(), depth = 0): unknown {
-  try {
-    codec.pack(value)
-    return value
-  } catch {}
+  if (isCarried(value)) return value
   const before = copies.get(value)
   if (before !== undefined) return before
-  const isError = value instanceof Error
-  if (!(isError || isPlain(value)) || depth > DEEPEST) return inspect(value)
-  const copy = isError ? new Error(value.message) : Array.isArray(value) ? [] : {}
+  if (!(isError(value) || isPlain(value)) || depth > DEEPEST) return inspect(value)
+  const copy = isError(value) ? new Error() : Array.isArray(value) ? [] : {}
   copies.set(value, copy)
   const keep = (key: string, own: unknown, enumerable: boolean): void => {
-    if (typeof own === 'function' || typeof own === 'symbol') return
+    if (!isData(own)) return
     const kept = { value: sendable(own, copies, depth + 1), enumerable, writable: true, configurable: true }
     Object.defineProperty(copy, key, kept)
   }
   // Without calls of getters, which may throw.
   for (const [key, { value: own, enumerable }] of Object.entries(Object.getOwnPropertyDescriptors(value)))
     if (enumerable === true) keep(key, own, true)
-  if (isError) for (const key of ['name', 'stack', 'cause']) if (key in value) keep(key, Reflect.get(value, key), false)
+  for (const key of isError(value) ? ['name', 'message', 'stack', 'code'] : []) {
+    const own = readOr(undefined, () => Reflect.get(value, key) as unknown)
+    if (own !== undefined && !Object.keys(copy).includes(key)) keep(key, own, false)
+  }
   return copy
+}
+
+function isCarried(value: unknown): boolean {
+  return readOr(undefined, () => codec.pack(value)) !== undefined
+}
+
+const isData = (value: unknown): boolean => typeof value !== 'function' && typeof value !== 'symbol'
+
+/** Also of another realm, as of `node:vm`. */
+function isError(value: unknown): value is Error {
+  return value instanceof Error || types.isNativeError(value)
 }
 
 function isPlain(value: unknown): value is object {
@@ -82,16 +135,15 @@ function isPlain(value: unknown): value is object {
  * @param near functions of the program that may see the class of the error
  */
 export async function reviveThrown(
-  { value, type, rank, place }: Thrown,
+  { value, details, rank, place }: Thrown,
   near: readonly unknown[] = [],
 ): Promise<unknown> {
   if (!(value instanceof Error)) return value
-  if (type !== undefined) {
-    const own = known.get(type.source) ?? findClass(type, near, value.constructor as ErrorClass)
-    known.set(type.source, own)
-    Object.setPrototypeOf(value, (await own).prototype as Error)
+  for (const { error, classes, hidden } of details) {
+    for (const [key, own] of hidden) if (!Object.hasOwn(error, key)) hide(error, key, own)
+    Object.setPrototypeOf(error, (await classOf(classes, near)).prototype as Error)
   }
-  if (Reflect.get(value, 'rank') === undefined) hide(value, 'rank', rank)
+  if (readOr(undefined, () => Reflect.get(value, 'rank') as unknown) === undefined) hide(value, 'rank', rank)
   hide(value, 'stack', `${value.stack ?? `${value.name}: ${value.message}`}\n    at ${place}`)
   return value
 }
@@ -104,26 +156,35 @@ function hide(error: Error, name: string, value: unknown): void {
 /** Milliseconds in which a module must answer that is loaded already. If it waits for the task itself, it never does. */
 const IMPORT_TIME = 100
 
-/**
- * The program's own class, for which this looks once. Functions of the program see it, or it is an export of a module that this process
- * has loaded. Otherwise the error gets a class of the same name.
- */
-async function findClass(
-  { name, source }: NonNullable<Thrown['type']>,
-  near: readonly unknown[],
-  parent: ErrorClass,
-): Promise<ErrorClass> {
-  const isIt = (value: unknown): value is ErrorClass => typeof value === 'function' && String(value) === source
+/** The program's own class, for which this looks once. Otherwise a class of the same name, whose parent may be the program's own. */
+function classOf(classes: readonly ClassText[], near: readonly unknown[]): Promise<ErrorClass> {
+  const [first, ...parents] = classes
+  if (first === undefined) return Promise.resolve(Error)
+  const [name] = first
+  const make = async (): Promise<ErrorClass> =>
+    (await findClass(first, near)) ?? ({ [name]: class extends (await classOf(parents, near)) {} }[name] as ErrorClass)
+  const key = classes.join()
+  const found = known.get(key) ?? make()
+  known.set(key, found)
+  return found
+}
+
+/** The class is global, or functions of the program see it, or it is an export of a module that this process has loaded. */
+async function findClass([name, source]: ClassText, near: readonly unknown[]): Promise<ErrorClass | undefined> {
+  // Classes that one function makes have the same source.
+  const isIt = (type: unknown): type is ErrorClass =>
+    typeof type === 'function' && type.name === name && String(type) === source
   try {
+    const global: unknown = Reflect.get(globalThis, name)
+    if (isIt(global)) return global
     const { classes, urls } = findClasses(name, near)
     for (const url of classes.some(isIt) ? [] : urls) {
       const late = new Promise<object>((resolve) => setTimeout(resolve, IMPORT_TIME, {}))
       classes.push(...Object.values(await Promise.race([import(url) as Promise<object>, late])))
     }
-    const found = classes.find(isIt)
-    if (found !== undefined) return found
+    return classes.find(isIt)
   } catch {
     // This Node has no inspector, or a module is broken.
+    return undefined
   }
-  return { [name]: class extends parent {} }[name] as ErrorClass
 }
