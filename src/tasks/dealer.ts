@@ -13,7 +13,7 @@
  */
 import { onAbort } from '../abort.ts'
 import { MpiError } from '../errors.ts'
-import { setImmediate as inNextTurn } from '../transport/timers.ts'
+import { LONGEST_DELAY, setImmediate as inNextTurn } from '../transport/timers.ts'
 import type { CallQueue } from './call-queue.ts'
 import { Takers } from './takers.ts'
 import { nameValue, reviveThrown } from './thrown.ts'
@@ -55,6 +55,8 @@ export class Dealer {
   #latestId = 0
   /** For each call and map that the program waits for: ends it with an error. */
   readonly #waiting = new Set<(error: unknown) => void>()
+  /** Those of them whose loops do something else. */
+  readonly #away = new Set<(error: unknown) => void>()
   readonly #alive: NodeJS.Timeout | undefined
   #failure: { readonly error: unknown } | undefined
   readonly #changes: (() => void)[] = []
@@ -122,9 +124,14 @@ export class Dealer {
 
   forget(fail: (error: unknown) => void): void {
     this.#waiting.delete(fail)
-    if (this.#waiting.size > 0) return
-    this.#alive?.unref()
-    this.#tell()
+    this.setAway(fail, false)
+    if (this.#waiting.size === 0) this.#tell()
+  }
+
+  /** While the loop over a map does something else, the map does not keep this process alive. The loop may never come back. */
+  setAway(fail: (error: unknown) => void, isAway: boolean): void {
+    this.#away[isAway ? 'add' : 'delete'](fail)
+    this.#alive?.[this.#waiting.size > this.#away.size ? 'ref' : 'unref']()
   }
 
   /** From now on, everything fails with this error. @param isAll also what the program waits for already */
@@ -390,7 +397,7 @@ export class Dealer {
       this.#fail(work, new MpiError('ERR_TIMEOUT', text, { operation: task }))
     }
     // Results are sent every 10 ms. If this process was busy, they may have arrived meanwhile.
-    work.timer = setTimeout(() => setImmediate(check), timeout + 10)
+    work.timer = setTimeout(() => setImmediate(check), Math.min(timeout + 10, LONGEST_DELAY))
   }
 
   #fail(work: Work, error: unknown): void {

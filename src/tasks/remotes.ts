@@ -1,9 +1,11 @@
 /** The functions by which a program calls its tasks: a call is a promise, a map is many calls in few messages. */
 import { AsyncResource } from 'node:async_hooks'
-import { inspect } from 'node:util'
+import { inspect, types } from 'node:util'
 import { onAbort } from '../abort.ts'
 import { MpiError } from '../errors.ts'
 import { misspeltOption } from '../nearest.ts'
+import { LARGE } from '../protocol/control.ts'
+import { LONGEST_DELAY, setImmediate as inNextTurn } from '../transport/timers.ts'
 import type { Dealer } from './dealer.ts'
 import { refuseNested } from './server.ts'
 import { nameValue } from './thrown.ts'
@@ -207,10 +209,12 @@ interface ItemPart {
 interface ItemSource {
   readonly items: Iterator<unknown> | AsyncIterator<unknown>
   readonly isAsync: boolean
-  /** Infinity if it is not known. */
+  /** As the source states it, or Infinity. It may be wrong, or count something else, so only the iterator ends a map. */
   readonly length: number
-  /** All items, if they are numbers in an array. */
+  /** All items, if they are numbers in a list. */
   readonly numbers: readonly unknown[] | undefined
+  /** The iterator reads a list of the map's own, so `length` is right. */
+  readonly isList: boolean
 }
 
 /** Bytes that travel together. */
@@ -228,8 +232,12 @@ class MapItems implements Source {
   /** Functions of the program run in the asynchronous context in which the map was called. */
   readonly #context = new AsyncResource('zmpi.map')
   readonly #forgetSignal: (() => void) | undefined
-  /** The next item of an asynchronous source, or that it is on its way. */
-  #step: IteratorResult<unknown> | 'awaited' | undefined
+  /** Items that the iterator has given and no work has yet, and their bytes. */
+  #taken: unknown[] = []
+  #takenBytes = 0
+  /** An asynchronous iterator is asked for items. */
+  #isAsking = false
+  /** Infinity until the number of the items is certain. */
   #total: number
   #given = 0
   #done = 0
@@ -250,7 +258,7 @@ class MapItems implements Source {
     this.task = task
     this.options = options
     this.#source = source
-    this.#total = source.length
+    this.#total = source.isList ? source.length : Infinity
     this.#dealer = dealer
     this.#window = isBounded ? this.#leastWindow : Infinity
     dealer.expect(this.fail)
@@ -263,6 +271,7 @@ class MapItems implements Source {
     }
     if (signal?.aborted === true) abort()
     else if (signal !== undefined) this.#forgetSignal = onAbort(signal, abort)
+    if (this.#total === 0) this.end()
     if (!this.isOver) dealer.offer(this)
   }
 
@@ -272,52 +281,76 @@ class MapItems implements Source {
   }
 
   get remaining(): number {
-    return this.isOver ? 0 : this.#total - this.#given
+    return this.isOver || this.#given === this.#total ? 0 : Math.max(1, this.#expected - this.#given)
+  }
+
+  /** The number of the items, as far as it is known. */
+  get #expected(): number {
+    const { length } = this.#source
+    return this.#total < Infinity || this.#given > length ? this.#total : length
   }
 
   next(most: number): Work | undefined {
     const share = Math.max(1, Math.floor(this.#window / this.#leastWindow)) * (this.options.chunkSize ?? 1)
     const isFull = this.#given - this.#read + share > this.#window
     if (isFull || share < most) this.#isHeld = true
-    if (isFull || this.isOver || this.#step === 'awaited') return undefined
-    const items = this.#context.runInAsyncScope(() => this.#takeItems(Math.min(most, share)))
-    if (this.isOver || items.length === 0) return undefined
+    if (isFull || this.remaining === 0) return undefined
+    const count = Math.min(most, share)
     const first = this.#given
+    if (this.#source.numbers !== undefined) this.#taken = this.#source.numbers.slice(first, first + count)
+    else if (this.#taken.length === 0 && !this.#isAsking)
+      this.#context.runInAsyncScope(() => (this.#source.isAsync ? void this.#askFor(count) : this.#takeItems(count)))
+    if (this.isOver || this.#taken.length === 0) return undefined
+    const items = this.#taken
+    this.#taken = []
+    this.#takenBytes = 0
     this.#given += items.length
     const take = (results: readonly unknown[], from: number): void => this.#take({ first: first + from, results })
     return new Work(this, items, this.options.retries ?? 0, take, this.fail)
   }
 
-  #takeItems(most: number): unknown[] {
-    const { items, isAsync, numbers } = this.#source
-    if (numbers !== undefined) return numbers.slice(this.#given, this.#given + most)
-    const taken: unknown[] = []
+  #takeItems(most: number): void {
+    const items = this.#source.items as Iterator<unknown>
     try {
-      for (let bytes = 0; taken.length < most && (bytes < MOST_BYTES || this.options.chunkSize !== undefined);) {
-        const next = (this.#step as IteratorResult<unknown> | undefined) ?? items.next()
-        this.#step = undefined
-        if (isAsync && 'then' in next) {
-          this.#step = 'awaited'
-          const go = (result: IteratorResult<unknown>): void => {
-            this.#step = result
-            if (!this.isOver) this.#dealer.offer(this)
-          }
-          Promise.resolve(next).then(go, this.fail)
-          break
-        }
-        const { done, value } = next as IteratorResult<unknown>
-        if (done === true) {
-          this.#total = this.#given + taken.length
-          if (this.#done === this.#total) this.end()
-          break
-        }
-        taken.push(value)
-        bytes += bytesOf(value)
-      }
+      while (this.#keep(items.next(), most));
     } catch (error) {
       this.fail(error)
     }
-    return taken
+  }
+
+  /** Items that come in one turn of the event loop travel together. None waits for a later one. */
+  async #askFor(most: number): Promise<void> {
+    let turn: NodeJS.Immediate | undefined
+    const offer = (): void => {
+      turn = undefined
+      if (!this.isOver) this.#dealer.offer(this)
+    }
+    this.#isAsking = true
+    try {
+      while (this.#keep(await this.#source.items.next(), most)) turn ??= inNextTurn(offer)
+    } catch (error) {
+      this.fail(error)
+    }
+    this.#isAsking = false
+    offer()
+  }
+
+  /** Returns whether the next work has room for a further item. */
+  #keep({ done, value }: IteratorResult<unknown, unknown>, most: number): boolean {
+    if (this.isOver) return false
+    if (done === true) {
+      this.#total = this.#given + this.#taken.length
+      if (this.#done === this.#total) this.end()
+      return false
+    }
+    const bytes = bytesOf(value)
+    // An asynchronous iterator may read the next item into the same object. So a work gets a copy, or ends with this item.
+    const isCopied = this.#source.isAsync && typeof value === 'object'
+    const copy = isCopied && bytes < LARGE ? copyOfFew([value]) : undefined
+    this.#taken.push(copy === undefined ? value : copy[0])
+    this.#takenBytes += bytes
+    if (isCopied && copy === undefined) return false
+    return this.#taken.length < most && (this.#takenBytes < MOST_BYTES || this.options.chunkSize !== undefined)
   }
 
   #take(part: ItemPart): void {
@@ -325,7 +358,7 @@ class MapItems implements Source {
     this.#done += part.results.length
     const { onProgress } = this.options
     try {
-      if (onProgress !== undefined) this.#context.runInAsyncScope(onProgress, undefined, this.#done, this.#total)
+      if (onProgress !== undefined) this.#context.runInAsyncScope(onProgress, undefined, this.#done, this.#expected)
     } catch (error) {
       return this.fail(error)
     }
@@ -339,6 +372,7 @@ class MapItems implements Source {
    * those before.
    */
   async read(): Promise<readonly ItemPart[] | undefined> {
+    this.#dealer.setAway(this.fail, false)
     this.#read = this.#returned
     const unread = this.#done - this.#read
     if (unread > this.#window / 2) this.#window = Math.max(this.#leastWindow, this.#window / 2)
@@ -348,6 +382,7 @@ class MapItems implements Source {
     if (this.#parts.length === 0 && !this.isOver) await new Promise<void>((resolve) => (this.#wake = resolve))
     if (this.#parts.length === 0 && this.#failure !== undefined) throw this.#failure.error
     this.#returned = this.#done
+    this.#dealer.setAway(this.fail, !this.isOver)
     return this.#parts.length === 0 ? undefined : this.#parts.splice(0)
   }
 
@@ -364,22 +399,25 @@ class MapItems implements Source {
     this.#forgetSignal?.()
     this.#dealer.drop(this)
     this.#dealer.forget(this.fail)
-    if (this.#given < this.#total) {
-      // Its `finally` is the program's. An error there has nobody to go to but the one who waits for the map.
-      try {
-        const returned = this.#context.runInAsyncScope(() => this.#source.items.return?.())
-        if (returned instanceof Promise) returned.catch(() => {})
-      } catch {}
-    }
+    // A generator that runs cannot be ended, and it may have ended the map itself. Nobody waits for an error of its `finally`.
+    if (this.#given + this.#taken.length < this.#total)
+      Promise.resolve()
+        .then(() => this.#context.runInAsyncScope(() => this.#source.items.return?.()))
+        .catch(() => {})
     this.#wake()
   }
 }
 
-/** Roughly, as far as it is quickly known. */
-function bytesOf(value: unknown): number {
+/** Roughly, as far as it is quickly known. The first element of a list stands for all. */
+function bytesOf(value: unknown, depth = 3): number {
   if (typeof value === 'string') return value.length
   if (typeof value !== 'object' || value === null) return 8
-  return ArrayBuffer.isView(value) ? value.byteLength : 256
+  if (ArrayBuffer.isView(value) || value instanceof ArrayBuffer) return value.byteLength
+  if (depth === 0) return 256
+  if (Array.isArray(value) && value.length > 8) return value.length * bytesOf(value[0], depth - 1)
+  let bytes = 64
+  for (const part of Array.isArray(value) ? value : Object.values(value)) bytes += bytesOf(part, depth - 1)
+  return bytes
 }
 
 async function inOrder(items: MapItems): Promise<unknown[]> {
@@ -394,30 +432,40 @@ async function inOrder(items: MapItems): Promise<unknown[]> {
   return all
 }
 
+/** Ends the maps whose iterators the program has dropped in the middle, as after a single `next()`. */
+const dropped = new FinalizationRegistry<MapItems>((items) => items.end())
+
 async function* asTheyCome(begin: (isBounded: boolean) => MapItems): AsyncGenerator<Result, void> {
   const items = begin(true)
+  // Only this generator has it.
+  const token = {}
+  dropped.register(token, items, token)
   try {
     for (let parts = await items.read(); parts !== undefined; parts = await items.read())
       for (const { first, results } of parts)
         for (const [i, value] of results.entries()) yield { index: first + i, value }
   } finally {
+    dropped.unregister(token)
     items.end()
   }
 }
 
 function sourceOf(task: string, items: unknown): ItemSource {
-  const source = Object(items) as Partial<Iterable<unknown> & AsyncIterable<unknown>>
+  // The program may empty or fill its own list while the map runs.
+  const list = Array.isArray(items) || types.isSet(items) || types.isMap(items) ? Array.from<unknown>(items) : undefined
+  const source = Object(list ?? items) as Partial<Iterable<unknown> & AsyncIterable<unknown>>
   const { size, length = size } = source as { readonly size?: unknown; readonly length?: unknown }
   const own = source[Symbol.iterator]?.()
   const iterator = own ?? source[Symbol.asyncIterator]?.()
   if (iterator === undefined)
     throw new TypeError(`items of ${task} is ${inspect(items)}; legal: an array or anything else that can be iterated`)
-  const isList = Array.isArray(items) && items.length > 0 && items.every((item) => typeof item === 'number')
+  const hasNumbers = list?.every((item) => typeof item === 'number')
   return {
     items: iterator,
     isAsync: own === undefined,
-    length: typeof length === 'number' ? length : Infinity,
-    numbers: isList ? items : undefined,
+    length: Number.isSafeInteger(length) ? (length as number) : Infinity,
+    numbers: hasNumbers === true ? list : undefined,
+    isList: list !== undefined,
   }
 }
 
@@ -426,12 +474,11 @@ const COUNT = [
   (n: unknown) => n === Infinity || (Number.isSafeInteger(n) && Number(n) >= 0),
 ] as const
 const FLAG = ['true or false', (value: unknown) => typeof value === 'boolean'] as const
-const LONGEST = 2 ** 31 - 1
 
 const LEGAL: Readonly<Record<string, readonly [text: string, isLegal: (value: unknown) => boolean]>> = {
   chunkSize: ['a whole number from 1 on', (n) => Number.isSafeInteger(n) && Number(n) >= 1],
   signal: ['an AbortSignal', (signal) => signal instanceof AbortSignal],
-  timeout: [`milliseconds 0 … ${LONGEST}`, (n) => typeof n === 'number' && n >= 0 && n <= LONGEST],
+  timeout: [`milliseconds 0 … ${LONGEST_DELAY}`, (n) => typeof n === 'number' && n >= 0 && n <= LONGEST_DELAY],
   retries: COUNT,
   onProgress: ['a function', (listener) => typeof listener === 'function'],
   finish: FLAG,

@@ -13,6 +13,7 @@ import { watchModule } from '../node-internals.ts'
 import { version } from '../package.ts'
 import { SLICE, type Enclosure } from '../protocol/control.ts'
 import type { FileOffer } from '../transport/shared-memory/memory-file.ts'
+import { LONGEST_DELAY } from '../transport/timers.ts'
 import { CallQueue } from './call-queue.ts'
 import { Dealer } from './dealer.ts'
 import { Topic, PoolConnection, socketPath, writeTo, type Exchange, type PoolRequest } from './pool-connection.ts'
@@ -417,7 +418,9 @@ class RankPool {
   readonly limits: Limits
   readonly #plan: PoolJobs
   readonly #isSilent: boolean
-  readonly #alive = setInterval(() => {}, 2 ** 30)
+  /** The dealer holds the process with the first one. The second one holds it while the pool starts or ends. */
+  readonly #forCalls = setInterval(() => {}, LONGEST_DELAY).unref()
+  readonly #forRanks = setInterval(() => {}, LONGEST_DELAY)
   readonly #jobs = new Set<Promise<unknown>>()
   /** All processes, also those that still load the module. */
   readonly #ranks = new Set<RankProcess>()
@@ -439,7 +442,7 @@ class RankPool {
     this.#plan = plan
     this.#size = plan.size
     this.#isSilent = isSilent
-    this.dealer = new Dealer([], this.#alive)
+    this.dealer = new Dealer([], this.#forCalls)
     this.#state = new PoolState(plan.isSpread, plan.size, this.say)
   }
 
@@ -462,7 +465,7 @@ class RankPool {
       if (names.length === 0) throw new TypeError(`${this.file} exports no function, so the pool has no tasks`)
       this.#startTime = performance.now() - begun
       process.once('beforeExit', this.#atEnd)
-      if (!this.dealer.isNeeded) this.#alive.unref()
+      this.#forRanks.unref()
       return names
     } catch (error) {
       await this.close()
@@ -578,7 +581,7 @@ class RankPool {
 
   async #end(): Promise<void> {
     process.off('beforeExit', this.#atEnd)
-    this.#alive.ref()
+    this.#forRanks.ref()
     for (const rank of this.#ranks) rank.end()
     await Promise.allSettled(this.#jobs)
     this.#size = 0
@@ -586,6 +589,6 @@ class RankPool {
     this.#state.close()
     this.dealer.queue = undefined
     this.#queueFile?.close()
-    clearInterval(this.#alive)
+    for (const timer of [this.#forCalls, this.#forRanks]) clearInterval(timer)
   }
 }

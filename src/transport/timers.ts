@@ -9,6 +9,9 @@ const timers = shareInProcess('timers', () => {
   return { clearInterval, clearTimeout, setImmediate, setInterval, setTimeout }
 })
 
+/** Milliseconds. Node runs a timer with a longer delay at once. */
+export const LONGEST_DELAY = 2 ** 31 - 1
+
 export const clearInterval: typeof globalThis.clearInterval = timers.clearInterval
 export const clearTimeout: typeof globalThis.clearTimeout = timers.clearTimeout
 export const setImmediate: typeof globalThis.setImmediate = timers.setImmediate

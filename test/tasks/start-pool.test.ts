@@ -48,11 +48,18 @@ describe('a pool that a program starts', function () {
     ['closes', 0, 'done\n'],
     ['throws', 1, ''],
     ['kills', 0, 'done\n'],
+    ['is refused while it closes', 0, 'done\n'],
+    ['leaves a map unread', 0, 'done\n'],
   ] as const)
     it(`serves one that ${how} @more`, async () => {
       const { ended, stdout, stderr } = start(how)
       expect([await ended, await stdout], (await stderr).slice(-2000)).to.deep.equal([code, output])
     })
+
+  it('ends a map whose iterator the program has dropped @more', async () => {
+    const { ended, stdout, stderr } = start('drops a map', 'starts-pool.js', { NODE_OPTIONS: '--expose-gc' })
+    expect([await ended, await stdout], await stderr).to.deep.equal([0, 'done\n'])
+  })
 
   for (const how of ['ends', 'kills @more'])
     it(`serves a worker thread without a warning of Node: ${how} @more`, async () => {

@@ -1,5 +1,6 @@
 // A program that is no rank starts a pool, and ends as its argument says.
 import { deepEqual, equal, rejects } from 'node:assert/strict'
+import { setImmediate } from 'node:timers/promises'
 import { startPool } from 'zmpi/pool'
 
 const how = process.argv[2]
@@ -77,6 +78,27 @@ if (how === 'closes') {
   await pool.close()
   await spinning
   await rejects(async () => tasks.where(), { code: 'ERR_ABORTED' })
+}
+if (how === 'is refused while it closes') {
+  const closed = pool.close()
+  await rejects(tasks.where(), { code: 'ERR_ABORTED' })
+  await closed
+}
+if (how === 'leaves a map unread' || how === 'drops a map') {
+  let isEnded = false
+  function* numbers(): Generator<number> {
+    try {
+      for (;;) yield 1
+    } finally {
+      isEnded = true
+    }
+  }
+  const readOne = async (): Promise<void> => void (await tasks.same.completed(numbers()).next())
+  await readOne()
+  while (how === 'drops a map' && !isEnded) {
+    await setImmediate()
+    globalThis.gc?.()
+  }
 }
 if (how === 'throws') throw new Error('thrown with a pool')
 console.log('done')

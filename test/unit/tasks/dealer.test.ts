@@ -1,6 +1,6 @@
 import { getEventListeners } from 'node:events'
 import { mock } from 'node:test'
-import { setImmediate } from 'node:timers/promises'
+import { setImmediate, setTimeout } from 'node:timers/promises'
 import { inspect, isDeepStrictEqual } from 'node:util'
 import { expect } from 'chai'
 import { CallQueue, hasSurplus, leavePlace, takeCall } from '../../../src/tasks/call-queue.ts'
@@ -227,6 +227,107 @@ describe('the dealer of a pool', () => {
     dealer.died(second, 'was killed')
     expect(await call.catch(String)).to.equal('MpiError: rank 1 was killed while it ran the task task')
     expect(dealer.state).to.deep.equal({ ready: 0, running: 0, waiting: 0, done: 0, failed: 1 })
+  })
+
+  describe('with the items of a map', () => {
+    let worker: FakeWorker
+    beforeEach(() => {
+      worker = new FakeWorker(dealer, 'quick')
+      worker.time = 0.001
+    })
+
+    /** Lets the worker answer until nothing more comes. Returns the items of each piece. */
+    async function answerAll(): Promise<unknown[][]> {
+      const pieces: unknown[][] = []
+      for (let idle = 0; idle < 3; idle++) {
+        for (; worker.oldest !== undefined; idle = 0) {
+          pieces.push([...worker.oldest.items])
+          worker.answer()
+        }
+        await setImmediate()
+      }
+      return pieces
+    }
+    const upTo = (length: number): number[] => Array.from({ length }, (_, i) => i)
+
+    it('takes the items that a list had at the call', async () => {
+      const { task } = tasksOf(dealer)
+      const [emptied, filled, words, set] = [upTo(9), upTo(1000), ['a', 'b'], new Set(['c', 'd'])]
+      const results = Promise.all([emptied, filled, words, set].map((items) => task.map(items)))
+      emptied.length = words.length = 0
+      filled.push(-1, -2, -3)
+      set.clear()
+      await answerAll()
+      expect(await results).to.deep.equal([upTo(9), upTo(1000), ['a', 'b'], ['c', 'd']])
+    })
+
+    it('takes all items of an iterator, whatever size its source states', async () => {
+      const { task } = tasksOf(dealer)
+      const sources = [1, 5, 9, NaN].map((size) => ({ size, [Symbol.iterator]: () => upTo(5).values() }))
+      const totals = sources.map((): number[] => [])
+      const results = sources.map((items, i) =>
+        task.map(items, { chunkSize: 1, onProgress: (_, total) => totals[i]?.push(total) }),
+      )
+      await answerAll()
+      expect(await Promise.all(results)).to.deep.equal(sources.map(() => upTo(5)))
+      expect(totals[1]).to.deep.equal([5, 5, 5, 5, 5])
+      expect(totals[0]?.[2]).to.equal(Infinity)
+    })
+
+    it('sends items of an asynchronous iterator together, as they were, but lets none wait for a later one', async () => {
+      const { task } = tasksOf(dealer)
+      let goOn = (): void => {}
+      async function* rows(): AsyncGenerator<object> {
+        const row = { n: 0 }
+        for (; row.n < 8; row.n++) {
+          if (row.n === 6) await new Promise<void>((resolve) => (goOn = resolve))
+          yield row
+        }
+      }
+      const results = task.map(rows(), { chunkSize: 4 })
+      const expected = upTo(8).map((n) => ({ n }))
+      const pieces = await answerAll()
+      expect(pieces[0]).to.have.length(4)
+      expect(pieces.flat()).to.deep.equal(expected.slice(0, 6))
+      goOn()
+      await answerAll()
+      expect(await results).to.deep.equal(expected)
+    })
+
+    it('sends about 1 MB together, also if the large part is within an item', async () => {
+      const { task } = tasksOf(dealer)
+      const results = task.map(upTo(50).map((n) => ({ n, image: { pixels: new Uint8Array(300_000) } })))
+      expect(Math.max(...(await answerAll()).map(({ length }) => length))).to.equal(4)
+      expect(await results).to.have.length(50)
+    })
+
+    it('ends a generator that has aborted its own map', async () => {
+      const { task } = tasksOf(dealer)
+      const controller = new AbortController()
+      let isEnded = false
+      function* items(): Generator<number> {
+        try {
+          for (let n = 0; ; n++) {
+            if (n === 3) controller.abort()
+            yield n
+          }
+        } finally {
+          isEnded = true
+        }
+      }
+      const result = task.map(items(), { signal: controller.signal }).catch(codeOf)
+      await answerAll()
+      expect([await result, isEnded]).to.deep.equal(['ERR_ABORTED', true])
+    })
+
+    it('waits for an item if the timeout is the longest legal one', async () => {
+      const result = tasksOf(dealer).task.map([1], { timeout: 2 ** 31 - 1 })
+      // A timer whose delay is too long for Node runs after 1 ms, before this one.
+      await setTimeout(2)
+      await setImmediate()
+      worker.answer()
+      expect(await result).to.deep.equal([1])
+    })
   })
 
   describe('with workers that take calls from a queue', () => {
