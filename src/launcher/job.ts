@@ -404,7 +404,7 @@ export class Job {
         this.#say(`${nameRank(record)} ${detail}; the job goes on without it`)
       this.#roster.depart(rank, { how: 'lost', detail, sent: undefined })
     }
-    onLost?.(rank, detail)
+    onLost?.(rank, record.isLocal || reason !== undefined ? detail : `${detail} on ${host}`)
     this.#leave(rank)
   }
 

@@ -86,7 +86,9 @@ export function createRemotes(
       refuseNested(task)
       checkSettings(options, MAP_OPTIONS)
       const source = sourceOf(task, items)
-      const all = { ...options, retries: options.retries ?? defaults.retries }
+      // They may be getters of a class, as the signal of a Request is.
+      const { chunkSize, signal, timeout, retries = defaults.retries, onProgress } = options
+      const all = { chunkSize, signal, timeout, retries, onProgress }
       return (isBounded) => new MapItems(task, source, all, dealer, isBounded)
     }
     const map = (items: unknown, options?: MapOptions): Promise<unknown[]> => inOrder(prepare(items, options)(false))
@@ -493,11 +495,13 @@ const LEGAL: Readonly<Record<string, readonly [text: string, isLegal: (value: un
 export function checkSettings(options: unknown, known: readonly string[]): void {
   if (typeof options !== 'object' || options === null)
     throw new TypeError(`options is ${String(options)}; legal: an object with ${known.join(', ')}`)
-  for (const [name, value] of Object.entries(options)) {
-    if (value === undefined) continue
-    if (!known.includes(name) && misspeltOption(name, options, known) !== undefined)
+  for (const [name, value] of Object.entries(options))
+    if (value !== undefined && !known.includes(name) && misspeltOption(name, options, known) !== undefined)
       throw new TypeError(`unknown option ${name}; legal: ${known.join(', ')}`)
-    const [text, isLegal] = (known.includes(name) && LEGAL[name]) || []
+  for (const name of known) {
+    const value: unknown = Reflect.get(options, name)
+    if (value === undefined) continue
+    const [text, isLegal] = LEGAL[name] ?? []
     const Refusal = typeof value === 'number' ? RangeError : TypeError
     if (isLegal?.(value) === false) throw new Refusal(`${name} is ${inspect(value)}; legal: ${text}`)
   }

@@ -90,7 +90,9 @@ export async function startPool<M>(module: URL | string, settings: PoolSettings 
     get state() {
       return pool.state
     },
-    close: async (options = {}) => {
+    close: async (given = {}) => {
+      // As a listener, it gets the name of a signal or the like.
+      const options = typeof given === 'object' ? (given ?? {}) : {}
       checkSettings(options, ['finish'])
       await pool.close(options.finish)
     },

@@ -48,6 +48,7 @@ describe('a pool that a program starts', function () {
     ['closes', 0, 'done\n'],
     ['throws', 1, ''],
     ['kills', 0, 'done\n'],
+    ['closes in a listener', 0, 'done\n'],
     ['is refused while it closes', 0, 'done\n'],
     ['leaves a map unread', 0, 'done\n'],
   ] as const)

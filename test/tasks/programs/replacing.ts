@@ -72,7 +72,7 @@ const rules: Record<string, () => Promise<void>> = {
     await using pool = await start({ launcher: 'local', hosts: 'one:2', environment: { HAS_ARRAY: '1' } })
     equal(new Set(await times(10, pool.tasks.add)).size, 10)
     // The test ends this program when the pool has said why no new rank comes.
-    await rejects(pool.tasks.exit(), { code: 'ERR_RANK_FAILED' })
+    await rejects(pool.tasks.exit(), { code: 'ERR_RANK_FAILED', message: /^rank \d exited with code \d+ on one while/ })
     await pause(1e6)
   },
 

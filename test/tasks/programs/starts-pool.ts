@@ -79,6 +79,10 @@ if (how === 'closes') {
   await spinning
   await rejects(async () => tasks.where(), { code: 'ERR_ABORTED' })
 }
+if (how === 'closes in a listener') {
+  process.once('SIGTERM', pool.close as () => void).emit('SIGTERM', 'SIGTERM')
+  await rejects(tasks.where(), { code: 'ERR_ABORTED' })
+}
 if (how === 'is refused while it closes') {
   const closed = pool.close()
   await rejects(tasks.where(), { code: 'ERR_ABORTED' })

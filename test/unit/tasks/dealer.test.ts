@@ -320,6 +320,14 @@ describe('the dealer of a pool', () => {
       expect([await result, isEnded]).to.deep.equal(['ERR_ABORTED', true])
     })
 
+    it('reads and checks options that are getters of a class', async () => {
+      const { task } = tasksOf(dealer)
+      const controller = new AbortController()
+      controller.abort()
+      expect(await task.map([], controller).catch(codeOf)).to.equal('ERR_ABORTED')
+      expect(() => task.map([], Object.create({ timeout: -1 }) as object)).to.throw(RangeError, 'timeout is -1')
+    })
+
     it('waits for an item if the timeout is the longest legal one', async () => {
       const result = tasksOf(dealer).task.map([1], { timeout: 2 ** 31 - 1 })
       // A timer whose delay is too long for Node runs after 1 ms, before this one.
