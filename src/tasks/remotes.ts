@@ -4,12 +4,11 @@ import { inspect, types } from 'node:util'
 import { onAbort } from '../abort.ts'
 import { MpiError } from '../errors.ts'
 import { misspeltOption } from '../nearest.ts'
-import { LARGE } from '../protocol/control.ts'
 import { LONGEST_DELAY, setImmediate as inNextTurn } from '../transport/timers.ts'
 import type { Dealer } from './dealer.ts'
 import { refuseNested } from './server.ts'
 import { nameValue } from './thrown.ts'
-import { copyOfFew, packItem } from './values.ts'
+import { copyLast, copyOfFew, packItem, sizeOf } from './values.ts'
 import { Work, type Source } from './work.ts'
 
 export interface PoolOptions {
@@ -345,13 +344,11 @@ class MapItems implements Source {
       if (this.#done === this.#total) this.end()
       return false
     }
-    const bytes = bytesOf(value)
-    // An asynchronous iterator may read the next item into the same object. So a work gets a copy, or ends with this item.
-    const isCopied = this.#source.isAsync && typeof value === 'object'
-    const copy = isCopied && bytes < LARGE ? copyOfFew([value]) : undefined
-    this.#taken.push(copy === undefined ? value : copy[0])
+    const bytes = sizeOf(value)
     this.#takenBytes += bytes
-    if (isCopied && copy === undefined) return false
+    this.#taken.push(value)
+    // An asynchronous iterator may read its next item into the same object.
+    if (this.#source.isAsync && (bytes >= MOST_BYTES || !copyLast(this.#taken))) return false
     return this.#taken.length < most && (this.#takenBytes < MOST_BYTES || this.options.chunkSize !== undefined)
   }
 
@@ -408,18 +405,6 @@ class MapItems implements Source {
         .catch(() => {})
     this.#wake()
   }
-}
-
-/** Roughly, as far as it is quickly known. The first element of a list stands for all. */
-function bytesOf(value: unknown, depth = 3): number {
-  if (typeof value === 'string') return value.length
-  if (typeof value !== 'object' || value === null) return 8
-  if (ArrayBuffer.isView(value) || value instanceof ArrayBuffer) return value.byteLength
-  if (depth === 0) return 256
-  if (Array.isArray(value) && value.length > 8) return value.length * bytesOf(value[0], depth - 1)
-  let bytes = 64
-  for (const part of Array.isArray(value) ? value : Object.values(value)) bytes += bytesOf(part, depth - 1)
-  return bytes
 }
 
 async function inOrder(items: MapItems): Promise<unknown[]> {

@@ -2,6 +2,7 @@
 import { AsyncResource } from 'node:async_hooks'
 import type { Piece, Reply } from './work.ts'
 import { describeThrown, nameValue } from './thrown.ts'
+import { copyLast } from './values.ts'
 
 export type Tasks = Record<string, (...values: never[]) => unknown>
 
@@ -80,7 +81,8 @@ async function performHere(tasks: Tasks, { task, isCall, items }: Piece, client:
     const isFull = client.isFull?.() === true
     // Nobody waits for the rest of a map that has failed.
     const isLast = index === items.length - 1 || thrown !== undefined || isFull
-    if (!isLast && time < REPLY_TIME) continue
+    // A task may put its next result into the same object.
+    if (!isLast && time < REPLY_TIME && copyLast(results)) continue
     let reply: Reply = { results, time, thrown, isLast, isFull }
     let isNeeded: boolean
     try {

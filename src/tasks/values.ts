@@ -57,6 +57,37 @@ export function copyOfFew(values: readonly unknown[]): readonly unknown[] | unde
   return all
 }
 
+/** To copy a rare kind of object, such as a Map, of so many bytes takes as long as to send a message. */
+const RARE_BYTES = 2048
+
+/** Replaces the last value of a list by a copy, which can wait for further values. Returns false if it is quicker to send the list now. */
+export function copyLast(values: unknown[]): boolean {
+  const last = values[values.length - 1]
+  if (typeof last !== 'object' || last === null) return true
+  try {
+    const copy = copyOfFew([last])?.[0] ?? (sizeOf(last) < RARE_BYTES ? codec.pack(last).value : undefined)
+    values[values.length - 1] = copy ?? last
+    return copy !== undefined
+  } catch {
+    // The error comes again when the list is sent.
+    return false
+  }
+}
+
+/** Bytes, roughly, as far as they are quickly known. Of many parts, the first one stands for all. */
+export function sizeOf(value: unknown, depth = 3): number {
+  if (typeof value === 'string') return value.length
+  if (typeof value !== 'object' || value === null) return 8
+  if (ArrayBuffer.isView(value) || value instanceof ArrayBuffer) return value.byteLength
+  if (value instanceof Map || value instanceof Set) return 64 * value.size
+  if (depth === 0) return 256
+  const parts: readonly unknown[] = Array.isArray(value) ? value : Object.values(value)
+  if (parts.length > 32) return parts.length * sizeOf(parts[0], depth - 1)
+  let bytes = 64
+  for (const part of parts) bytes += sizeOf(part, depth - 1)
+  return bytes
+}
+
 function shallowCopyOf(value: object): object | undefined {
   if (isRecord(value)) return { ...value }
   if (Array.isArray(value)) return hasKeysBesideIndexes(value, value.length) ? undefined : value.slice()

@@ -24,4 +24,24 @@ describe('the rank that runs a task', () => {
         .that.matches(new RegExp(`^${task} returns a generator, .* let it return an array`))
     }
   })
+
+  it('gives each item its own result, although the task fills one object again and again', async () => {
+    const [array, map, rows] = [
+      new Float64Array(2),
+      new Map<string, number>(),
+      Array.from({ length: 2000 }, () => ({ n: 0 })),
+    ]
+    const tasks = {
+      array: (n: number) => ({ values: array.fill(n) }),
+      map: (n: number) => map.set('n', n),
+      rows: (n: number) => rows.map((row) => Object.assign(row, { n })),
+    }
+    for (const [task, run] of Object.entries(tasks)) {
+      const items = [1, 2, 3, 4]
+      const all: unknown[] = []
+      const send = ({ results }: Reply): boolean => all.push(...structuredClone(results)) > 0
+      await perform(tasks, { task, isCall: false, items }, { rank: 1, send })
+      expect(all, task).to.deep.equal(items.map((n) => structuredClone(run(n))))
+    }
+  })
 })
