@@ -193,7 +193,7 @@ export function spawnShell(script: string, words: readonly string[]): ChildProce
   const child = spawn('/bin/sh', ['-c', script, 'zmpi-reaper', ...words], {
     cwd: '/',
     // If this process is itself part of a rank, that rank's job must not kill the shell.
-    env: { ...process.env, ZMPI_JOB_DIR: undefined, NODE_OPTIONS: undefined },
+    env: { ...process.env, ZMPI_JOB_DIR: undefined, NODE_OPTIONS: undefined, NODE_V8_COVERAGE: undefined },
     detached: true,
     stdio: ['pipe', 'ignore', 'ignore'],
   })

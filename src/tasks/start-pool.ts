@@ -3,7 +3,6 @@
  * that die, that have done enough, or that run a task that was given up.
  */
 import { statSync } from 'node:fs'
-import { createServer, type Server, type Socket } from 'node:net'
 import * as path from 'node:path'
 import { fileURLToPath, pathToFileURL } from 'node:url'
 import { isDeepStrictEqual } from 'node:util'
@@ -11,18 +10,15 @@ import { MpiError, tryWrite } from '../errors.ts'
 import type { LaunchSettings, PoolJobs } from '../launcher/index.ts'
 import { watchModule } from '../node-internals.ts'
 import { version } from '../package.ts'
-import { SLICE, type Enclosure } from '../protocol/control.ts'
 import type { FileOffer } from '../transport/shared-memory/memory-file.ts'
 import { LONGEST_DELAY } from '../transport/timers.ts'
 import { CallQueue } from './call-queue.ts'
 import { Dealer } from './dealer.ts'
-import { Topic, PoolConnection, socketPath, writeTo, type Exchange, type PoolRequest } from './pool-connection.ts'
+import { socketPath, type PoolRequest } from './pool-connection.ts'
 import { PoolState } from './pool-state.ts'
+import { endOf, GRACE, RankProcess } from './rank-process.ts'
 import { checkSettings, createRemotes, POOL_OPTIONS, type PoolOptions, type Remotes } from './remotes.ts'
 import { RoomFile } from './rooms.ts'
-import { reviveThrown, type Thrown } from './thrown.ts'
-import { encodeRecord, packItem } from './values.ts'
-import type { Piece, Readiness, Reply, Worker } from './work.ts'
 
 type Launching = Omit<LaunchSettings, 'program' | 'arguments' | 'input' | 'stdin' | 'signal' | 'timeout'>
 
@@ -53,14 +49,8 @@ export interface StartedPool<M> extends AsyncDisposable {
 const [SHORTEST, LONGEST] = [100, 25_000]
 /** A rank is given up that has not loaded the module after so many milliseconds, and so many times the time of the first one. */
 const [LOADING, PATIENCE] = [25_000, 4]
-/** Milliseconds in which a rank ends by itself. Then it gets a signal. */
-const GRACE = 250
-/** Seconds from SIGTERM to SIGKILL after a task was given up. Many libraries listen to SIGTERM, but no listener runs while a task computes. */
-const STUCK_GRACE = 1
-/** For so many milliseconds after a message of a rank, the pool assumes that the rank does not compute. */
-const FRESH = 1
-/** Milliseconds for which the pool polls for the result of a short task. */
-const POLL_TIME = 0.1
+/** Milliseconds for which a program that exits waits for idle ranks, which may write coverage or profiles. */
+const EXIT_TIME = 5000
 /** Service managers signal all processes of a service, unless they are told otherwise. */
 const STOPPED =
   ' while the pool finished its calls; send that signal to this program alone (systemd: KillMode=mixed, pm2: --no-treekill)'
@@ -180,220 +170,7 @@ export interface RankSettings extends Pick<PoolSettings, 'tasksPerRank' | 'memor
   readonly queue: FileOffer | undefined
 }
 
-/** A rank sends this when it has loaded the module. */
-export interface Loaded {
-  readonly tasks: readonly string[]
-  /** The file for large values. */
-  readonly file: FileOffer | undefined
-  /** It has opened the file of the queue. */
-  readonly hasQueue: boolean
-}
-
 type Limits = Omit<RankSettings, 'version' | 'job' | 'queue'>
-
-/** A rank of the pool, as the dealer sees it. */
-class RankProcess implements Worker {
-  readonly name: string
-  readonly isCaller = false
-  readonly places: number
-  /** Resolves with the names of its tasks when it has loaded the module. */
-  readonly ready: Promise<readonly string[]>
-  #resolve: (names: readonly string[]) => void = () => {}
-  /** It will never be ready. */
-  reject: (error: unknown) => void = () => {}
-  readonly #pool: RankPool
-  readonly #kill: (mostGrace: number) => void
-  readonly connection: PoolConnection
-  readonly #rank: number
-  taker: number | undefined
-  /** The names of its tasks, as soon as it has loaded the module. */
-  tasks: readonly string[] | undefined
-  readonly #server: Server
-  #socket: Socket | undefined
-  /** Bytes for a rank that has not connected. If it is on another host, it asks for them. */
-  readonly #unsent: Buffer[] = []
-  #answer: ((pieces: readonly Buffer[]) => void) | undefined
-  /** Bytes that it has sent from another host. */
-  #received = 0
-  /** Sends a piece that waits for the rank's answer, because the pool could not withdraw it from the rank. */
-  #sendHeld: (() => void) | undefined
-  #heardAt = 0
-  /** Its latest order was a piece. */
-  #hasNewPiece = false
-  /** It has ended without reading all. */
-  #hasUnread = false
-  hasReplied = false
-  /** The pool has ended it. */
-  isEnded = false
-
-  /** @param address where it connects, if it is on this host */
-  constructor(pool: RankPool, rank: number, address: string, kill: (mostGrace: number) => void) {
-    this.name = `rank ${rank}`
-    this.places = pool.limits.concurrency
-    this.#rank = rank
-    this.connection = new PoolConnection(
-      'pool',
-      (bytes, length) => this.#write(bytes, length),
-      (kind, id, number, value) => this.#hear(kind, id, number, value()),
-    )
-    this.#pool = pool
-    this.#kill = kill
-    this.ready = new Promise((resolve, reject) => {
-      this.#resolve = resolve
-      this.reject = reject
-    })
-    this.#server = createServer((socket) => {
-      this.#server.close()
-      this.#socket = socket.unref()
-      socket.on('data', (bytes) => this.connection.receive(bytes)).on('error', () => (this.#hasUnread = true))
-      for (const bytes of this.#unsent.splice(0)) writeTo(socket, bytes)
-    })
-    // In a worker of node:cluster, the primary would listen otherwise.
-    this.#server
-      .on('error', () => {})
-      .listen({ path: address, exclusive: true })
-      .unref()
-  }
-
-  send(id: number, { task, isCall, items, encoded }: Piece, _isLimited: boolean, mayCompute: boolean): void {
-    const number = this.tasks?.indexOf(task) ?? -1
-    if (number < 0)
-      throw new Error(`${this.name} has no task ${task}, because the module has changed since the pool started`)
-    const isHeld = mayCompute && !this.connection.canWithdraw && performance.now() - this.#heardAt > FRESH
-    const record = encoded ?? (isHeld ? packItem : encodeRecord)(isCall ? items[0] : items)
-    const send = (): void => {
-      this.#sendHeld = undefined
-      this.connection.expect(POLL_TIME)
-      this.connection.sendRecord(isCall ? Topic.call : Topic.items, id, number, record)
-      this.#hasNewPiece = true
-    }
-    if (!isHeld) return send()
-    this.#sendHeld = send
-    this.ask()
-  }
-
-  permit(count: number): void {
-    this.connection.expect(POLL_TIME)
-    this.#tell(Topic.take, 0, count)
-  }
-
-  withdraw(): boolean {
-    const isHeld = this.#sendHeld !== undefined
-    this.#sendHeld = undefined
-    return isHeld || this.connection.withdraw()
-  }
-
-  leave(id: number): void {
-    this.#tell(Topic.leave, id)
-  }
-
-  ask(): void {
-    this.#tell(Topic.ask)
-  }
-
-  warn(text: string): void {
-    this.#pool.say(`${this.name} ${text}`)
-  }
-
-  /** It ends by itself, unless it computes. */
-  end(isStuck = false): void {
-    if (this.isEnded) return
-    this.isEnded = true
-    this.#tell(Topic.end)
-    setTimeout(this.#kill, GRACE, isStuck ? STUCK_GRACE : Infinity).unref()
-  }
-
-  #tell(kind: number, id = 0, number = 0): void {
-    this.connection.send(kind, id, number)
-    this.#hasNewPiece = false
-  }
-
-  #write(bytes: Buffer, length: number): void {
-    if (this.#socket !== undefined) {
-      if (!writeTo(this.#socket, bytes, length)) this.#hasUnread = true
-      return
-    }
-    this.#unsent.push(Buffer.from(bytes.subarray(0, length)))
-    this.#flush()
-  }
-
-  /** Answers a rank that waits for bytes, if there are any. */
-  #flush(): void {
-    const answer = this.#answer
-    if (answer === undefined || this.#unsent.length === 0) return
-    this.#answer = undefined
-    let bytes = 0
-    const count = this.#unsent.findIndex(({ length }) => (bytes += length) > SLICE)
-    answer(this.#unsent.splice(0, count < 0 ? Infinity : count))
-  }
-
-  exchange({ reply, offset }: Exchange, answer: (bytes: Enclosure) => void): void {
-    if (reply.pieces === undefined) {
-      this.#answer = (pieces) => answer({ pieces, path: reply.path })
-      return this.#flush()
-    }
-    answer({})
-    // A rank that dies takes the file of a request with it. The bytes after that gap mean nothing.
-    if (offset !== this.#received) return
-    for (const bytes of reply.pieces as readonly Buffer[]) {
-      this.#received += bytes.length
-      this.connection.receive(bytes)
-    }
-  }
-
-  #hear(kind: number, id: number, number: number, value: unknown): void {
-    const { dealer, file } = this.#pool
-    if (this.places > 1) this.#heardAt = performance.now()
-    this.hasReplied ||= kind <= Topic.reply
-    switch (kind) {
-      case Topic.result:
-      case Topic.resultAndNext: {
-        const takesNext = kind === Topic.resultAndNext
-        return dealer.replied(this, id, { results: [value], time: number, thrown: undefined, isLast: true, takesNext })
-      }
-      case Topic.last:
-      case Topic.reply:
-        return dealer.replied(this, id, value as Reply)
-      case Topic.ready:
-        return dealer.ready(this, value as Readiness)
-      case Topic.reacts:
-        this.#sendHeld?.()
-        return dealer.reacted(this)
-      case Topic.loaded: {
-        // It comes too late: another attempt has taken its place.
-        if (this.isEnded) return
-        const { tasks, file: offer, hasQueue } = value as Loaded
-        if (offer !== undefined) this.connection.openFile(offer)
-        if (hasQueue && this.#pool.sharesQueue(tasks)) this.taker = this.#rank
-        this.tasks = tasks
-        return this.#resolve(tasks)
-      }
-      case Topic.failed:
-        void reviveThrown(value as Thrown).then((error) =>
-          this.reject(endOf(`${file} does not load: ${error instanceof Error ? error.message : String(error)}`, error)),
-        )
-    }
-  }
-
-  /** Its process has ended. Resolves when all that it had sent was read: with false if it has not read its latest piece. */
-  async ended(): Promise<boolean> {
-    const socket = this.#socket
-    // The socket has an error before it closes, if the rank has left something unread.
-    if (socket?.closed === false) await new Promise((resolve) => socket.once('close', resolve))
-    this.connection.collect()
-    return !(this.#hasNewPiece && this.#hasUnread)
-  }
-
-  /** Nobody may connect any more. */
-  close(): void {
-    this.#server.close()
-  }
-}
-
-function endOf(how: string, cause?: unknown): MpiError {
-  const facts = cause === undefined ? {} : { cause }
-  return new MpiError('ERR_LAUNCH', `the ranks of the pool have ended: ${how}`, facts)
-}
 
 /** The attempts to replace a rank, until a process has run a task there. They become rarer, but one begins at least every 30 s. */
 export class Attempts {
@@ -412,6 +189,24 @@ export class Attempts {
       }
     }
   }
+}
+
+/** Pools that end with the program. */
+const openPools = new Set<RankPool>()
+
+function setOpen(pool: RankPool, isOpen: boolean): void {
+  openPools[isOpen ? 'add' : 'delete'](pool)
+  process.off('beforeExit', closeAll).off('exit', endAll)
+  if (openPools.size > 0) process.prependListener('beforeExit', closeAll).on('exit', endAll)
+}
+
+/** The program has nothing more to do. But if it listens for that itself, it may go on and call further tasks. */
+function closeAll(): void {
+  if (process.listenerCount('beforeExit') === 1) for (const pool of openPools) void pool.close()
+}
+
+function endAll(): void {
+  for (const pool of openPools) pool.endAtExit()
 }
 
 class RankPool {
@@ -436,7 +231,6 @@ class RankPool {
   #startTime = 0
   #isFinishing = false
   #closed: Promise<void> | undefined
-  readonly #atEnd = (): void => void this.close()
 
   constructor(file: string, plan: PoolJobs, limits: Limits, isSilent: boolean) {
     this.file = file
@@ -466,7 +260,7 @@ class RankPool {
       const names = await this.#launch()
       if (names.length === 0) throw new TypeError(`${this.file} exports no function, so the pool has no tasks`)
       this.#startTime = performance.now() - begun
-      process.once('beforeExit', this.#atEnd)
+      setOpen(this, true)
       this.#forRanks.unref()
       return names
     } catch (error) {
@@ -571,6 +365,14 @@ class RankPool {
     if (!this.#isSilent) tryWrite(process.stderr, `zmpi: ${text}\n`)
   }
 
+  /** The program exits with an open pool. Ranks that do not end by themselves are killed afterwards. */
+  endAtExit(): void {
+    const deadline = performance.now() + (this.dealer.isBusy || this.dealer.isNeeded ? GRACE : EXIT_TIME)
+    const ranks = [...this.#ranks].filter(({ isEnded }) => !isEnded)
+    for (const rank of ranks) rank.end()
+    for (const rank of ranks) rank.blockUntilEnded(deadline)
+  }
+
   async close(isFinishing = false): Promise<void> {
     if (this.#closed === undefined) {
       this.dealer.refuse(new MpiError('ERR_ABORTED', 'the pool was closed'), !isFinishing)
@@ -582,7 +384,7 @@ class RankPool {
   }
 
   async #end(): Promise<void> {
-    process.off('beforeExit', this.#atEnd)
+    setOpen(this, false)
     this.#forRanks.ref()
     for (const rank of this.#ranks) rank.end()
     await Promise.allSettled(this.#jobs)

@@ -48,6 +48,7 @@ describe('a pool that a program starts', function () {
     ['closes', 0, 'done\n'],
     ['throws', 1, ''],
     ['kills', 0, 'done\n'],
+    ['goes on in beforeExit', 0, 'done\n55\nonce\n'],
     ['closes in a listener', 0, 'done\n'],
     ['is refused while it closes', 0, 'done\n'],
     ['leaves a map unread', 0, 'done\n'],
@@ -238,24 +239,25 @@ describe('a pool that a program starts', function () {
     expect(stdout.split('\n')).to.have.members(['seen', 'runs', 'answer: 42', ''])
   })
 
-  it('loads modules as its program does, and leaves the coverage and the profiles of its ranks @more', async () => {
-    const at = (name: string): string => join(directory, 'a tool', name)
-    mkdirSync(at(''))
-    writeFileSync(at('preload.mjs'), 'globalThis.preloaded = 42')
-    const work = 'for (const end = performance.now() + 200; performance.now() < end; ); return preloaded'
-    writeFileSync(at('module.mjs'), `export const answer = function onlyInRank() { ${work} }`)
-    const options = ['--import', at('preload.mjs'), '--cpu-prof', '--cpu-prof-dir', at('profiles')]
-    const env = { ...process.env, TMPDIR: directory, XDG_RUNTIME_DIR: undefined, NODE_V8_COVERAGE: at('coverage') }
-    const child = spawn(process.execPath, [...options, program('watched.js'), at('module.mjs')], { env })
-    const [output] = await Promise.all([text(child.stdout), once(child, 'close')])
-    const [coverage, profiles] = ['coverage', 'profiles'].map((name) =>
-      readdirSync(at(name)).map((file) => readFileSync(at(`${name}/${file}`), 'utf8')),
-    )
-    rmSync(at(''), { recursive: true })
-    expect(output).to.equal('answer: 42\n')
-    for (const files of [coverage, profiles])
-      expect(files?.filter((content) => content.includes('"functionName":"onlyInRank"'))).to.have.length(1)
-  })
+  for (const how of ['ends', 'exits'])
+    it(`loads modules as its program does, and leaves the coverage and the profiles of its ranks when that ${how} @more`, async () => {
+      const at = (name: string): string => join(directory, 'a tool', name)
+      mkdirSync(at(''))
+      writeFileSync(at('preload.mjs'), 'globalThis.preloaded = 42')
+      const work = 'for (const end = performance.now() + 200; performance.now() < end; ); return preloaded'
+      writeFileSync(at('module.mjs'), `export const answer = function onlyInRank() { ${work} }`)
+      const options = ['--import', at('preload.mjs'), '--cpu-prof', '--cpu-prof-dir', at('profiles')]
+      const env = { ...process.env, TMPDIR: directory, XDG_RUNTIME_DIR: undefined, NODE_V8_COVERAGE: at('coverage') }
+      const child = spawn(process.execPath, [...options, program('watched.js'), at('module.mjs'), how], { env })
+      const [output] = await Promise.all([text(child.stdout), once(child, 'close')])
+      const [coverage, profiles] = ['coverage', 'profiles'].map((name) =>
+        readdirSync(at(name)).map((file) => readFileSync(at(`${name}/${file}`), 'utf8')),
+      )
+      rmSync(at(''), { recursive: true })
+      expect(output).to.equal('answer: 42\n')
+      for (const files of [coverage, profiles])
+        expect(files?.filter((content) => content.includes('"functionName":"onlyInRank"'))).to.have.length(1)
+    })
 
   it('starts where files may not be large, and gets large arguments there @more', async () => {
     const module = join(directory, 'length.mjs')

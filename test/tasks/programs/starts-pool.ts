@@ -79,6 +79,14 @@ if (how === 'closes') {
   await spinning
   await rejects(async () => tasks.where(), { code: 'ERR_ABORTED' })
 }
+if (how === 'goes on in beforeExit') {
+  const goOn = async (): Promise<void> => {
+    await setImmediate()
+    console.log(await tasks.fibonacci(10))
+    process.on('beforeExit', () => console.log('once'))
+  }
+  process.once('beforeExit', () => void goOn())
+}
 if (how === 'closes in a listener') {
   process.once('SIGTERM', pool.close as () => void).emit('SIGTERM', 'SIGTERM')
   await rejects(tasks.where(), { code: 'ERR_ABORTED' })

@@ -6,3 +6,4 @@ const { tasks } = await startPool<{ answer(bytes: Uint8Array): string }>(process
   concurrency: 2,
 })
 console.log(`answer: ${await tasks.answer(new Uint8Array(200_000))}`)
+if (process.argv[3] === 'exits') process.exit()
