@@ -59,7 +59,8 @@ export function describeThrown(thrown: unknown, rank: number, place: string): Th
   for (const error of errors) {
     const { classes, hidden } = describeClasses(error)
     for (const [key, { value: own, enumerable }] of Object.entries(Object.getOwnPropertyDescriptors(error))) {
-      if (enumerable === false && key !== 'stack' && isData(own)) hidden.set(key, sendable(own, copies))
+      const isHidden = enumerable === false && key !== 'stack'
+      if (isHidden && (isError(own) || isCarried(own))) hidden.set(key, sendable(own, copies))
       for (const inner of Array.isArray(own) ? (own as unknown[]) : [own])
         if (isError(inner) && errors.size < MOST_ERRORS) errors.add(inner)
     }
@@ -100,14 +101,14 @@ function sendable(value: unknown, copies = new Map<unknown, object>(), depth = 0
   const copy = isError(value) ? new Error() : Array.isArray(value) ? [] : {}
   copies.set(value, copy)
   const keep = (key: string, own: unknown, enumerable: boolean): void => {
-    if (!isData(own)) return
+    if (typeof own === 'function' || typeof own === 'symbol') return
     const kept = { value: sendable(own, copies, depth + 1), enumerable, writable: true, configurable: true }
     Object.defineProperty(copy, key, kept)
   }
   // Without calls of getters, which may throw.
   for (const [key, { value: own, enumerable }] of Object.entries(Object.getOwnPropertyDescriptors(value)))
     if (enumerable === true) keep(key, own, true)
-  for (const key of isError(value) ? ['name', 'message', 'stack', 'code'] : []) {
+  for (const key of isError(value) ? ['name', 'message', 'stack', 'code', 'cause', 'errors'] : []) {
     const own = readOr(undefined, () => Reflect.get(value, key) as unknown)
     if (own !== undefined && !Object.keys(copy).includes(key)) keep(key, own, false)
   }
@@ -117,8 +118,6 @@ function sendable(value: unknown, copies = new Map<unknown, object>(), depth = 0
 function isCarried(value: unknown): boolean {
   return readOr(undefined, () => codec.pack(value)) !== undefined
 }
-
-const isData = (value: unknown): boolean => typeof value !== 'function' && typeof value !== 'symbol'
 
 /** Also of another realm, as of `node:vm`. */
 function isError(value: unknown): value is Error {

@@ -35,15 +35,16 @@ const MOST_OBJECTS = 1000
 /**
  * Copies the arguments of a call object by object, so their strings need no new memory. Returns undefined if the caller has to encode
  * them instead: for many objects, which take as long to copy as to encode, and for rare kinds of objects.
+ * @param isAlone the values travel in a message of their own, so they may share the copy of a large array with earlier ones
  */
-export function copyOfFew(values: readonly unknown[]): readonly unknown[] | undefined {
+export function copyOfFew(values: readonly unknown[], isAlone = true): readonly unknown[] | undefined {
   const all = values.slice()
   if (all.every((value) => typeof value !== 'object')) return all
   const copies = new Map<object, object>([[values, all]])
   const copyPart = <K extends string | number>(owner: Record<K, unknown>, key: K): boolean => {
     const part = owner[key]
     if (typeof part !== 'object' || part === null) return true
-    const copy = copies.get(part) ?? (copies.size < MOST_OBJECTS ? shallowCopyOf(part) : undefined)
+    const copy = copies.get(part) ?? (copies.size < MOST_OBJECTS ? shallowCopyOf(part, isAlone) : undefined)
     if (copy === undefined) return false
     copies.set(part, copy)
     owner[key] = copy
@@ -65,7 +66,7 @@ export function copyLast(values: unknown[]): boolean {
   const last = values[values.length - 1]
   if (typeof last !== 'object' || last === null) return true
   try {
-    const copy = copyOfFew([last])?.[0] ?? (sizeOf(last) < RARE_BYTES ? codec.pack(last).value : undefined)
+    const copy = copyOfFew([last], false)?.[0] ?? (sizeOf(last) < RARE_BYTES ? codec.pack(last).value : undefined)
     values[values.length - 1] = copy ?? last
     return copy !== undefined
   } catch {
@@ -88,12 +89,12 @@ export function sizeOf(value: unknown, depth = 3): number {
   return bytes
 }
 
-function shallowCopyOf(value: object): object | undefined {
+function shallowCopyOf(value: object, isAlone: boolean): object | undefined {
   if (isRecord(value)) return { ...value }
   if (Array.isArray(value)) return hasKeysBesideIndexes(value, value.length) ? undefined : value.slice()
   const isLeaf = value instanceof Date || rawCodeOf(value) !== undefined
   if (!isLeaf) return undefined
-  return ArrayBuffer.isView(value) && value.byteLength >= LARGE
+  return isAlone && ArrayBuffer.isView(value) && value.byteLength >= LARGE
     ? copyOfArray(value)
     : (codec.pack(value).value as object)
 }

@@ -1,4 +1,5 @@
 import { getEventListeners } from 'node:events'
+import { Readable } from 'node:stream'
 import { mock } from 'node:test'
 import { setImmediate, setTimeout } from 'node:timers/promises'
 import { inspect, isDeepStrictEqual } from 'node:util'
@@ -292,6 +293,13 @@ describe('the dealer of a pool', () => {
       goOn()
       await answerAll()
       expect(await results).to.deep.equal(expected)
+    })
+
+    it('gives each item of an asynchronous iterator an array of its own, which its task may change', async () => {
+      const array = new Float64Array(10_000)
+      const results = tasksOf(dealer).task.map(Readable.from([array, array, array]), { chunkSize: 3 })
+      await answerAll()
+      expect(new Set(await results)).to.have.length(3)
     })
 
     it('sends about 1 MB together, also if the large part is within an item', async () => {

@@ -62,8 +62,14 @@ describe('what a task throws', () => {
         throw new Error(`no rank has ${this.#status}`)
       }
     }
-    const copy = await arrived(Object.defineProperty(new Status(), 'secret', { value: 7 }), [() => Status])
-    expect(copy).to.be.instanceOf(Status).and.to.include({ status: 404, secret: 7, rank: 1 })
+    const copy = await arrived(
+      Object.defineProperties(new Status(), { secret: { value: 7 }, request: { value: new URL('a:b') } }),
+      [() => Status],
+    )
+    expect(copy)
+      .to.be.instanceOf(Status)
+      .and.to.include({ status: 404, secret: 7, rank: 1 })
+      .and.not.to.have.property('request')
     expect(Object.keys(copy)).to.deep.equal([])
   })
 
