@@ -29,7 +29,7 @@ export interface Loaded {
   readonly hasQueue: boolean
 }
 
-/** What a rank needs of its pool. */
+/** A rank uses these parts of its pool. */
 interface RankOwner {
   readonly dealer: Dealer
   /** The module. */

@@ -16,7 +16,7 @@ export interface Thrown {
   readonly rank: number
 }
 
-/** What a message does not keep of an error. */
+/** A message loses these parts of an error, so they travel beside it. */
 interface ErrorDetails {
   /** A part of the thrown value. A message keeps shared references. */
   readonly error: Error
@@ -46,7 +46,7 @@ export function nameValue(error: unknown, name: string, values: readonly unknown
   return error
 }
 
-/** Further errors within an error keep only what a message keeps. */
+/** Only so many errors within a thrown value get their `ErrorDetails`. */
 const MOST_ERRORS = 100
 
 /** Any message can carry what this returns. @param place the rank and what it ran, for people */
