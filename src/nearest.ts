@@ -10,6 +10,7 @@ const FOREIGN_NAMES: Readonly<Record<string, string>> = {
   concurrency: 'concurrentTasksPerWorker',
   periodic: 'periods periodicity',
   separator: 'sep delimiter',
+  every: 'interval period',
 }
 
 /** Names that are as good as misspelt: without these options a job would do something else. */
@@ -18,6 +19,7 @@ const SHORT_NAMES: Readonly<Record<string, string>> = {
   environment: 'env',
   workingDirectory: 'cwd wdir',
   output: 'stdio',
+  directory: 'dir path folder',
 }
 
 /** The most unknown names that are remembered for a call. */
@@ -44,6 +46,17 @@ export function misspeltOption(name: string, options: object, known: readonly st
   if (!warned.has(name)) process.emitWarning(`zmpi ignores the option ${name}; the one that it knows is ${own}`)
   warned.add(name)
   return undefined
+}
+
+/**
+ * Refuses a misspelt option.
+ * @param call its beginning, such as `rows(path`
+ */
+export function checkSpelling(call: string, options: object, known: readonly string[]): void {
+  for (const name of Object.keys(options)) {
+    const meant = known.includes(name) ? undefined : misspeltOption(name, options, known)
+    if (meant !== undefined) throw new TypeError(`${name} is no option of ${call}, options); did you mean ${meant}?`)
+  }
 }
 
 /** The known word nearest to `word`, or undefined when none is near: a third of its letters or more would change. */

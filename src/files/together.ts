@@ -1,7 +1,7 @@
 /** Calls that all ranks make together, with several collectives one after the other. */
 import { refusal } from '../errors.ts'
 import { hostName, MpiError, type Communicator } from '../index.ts'
-import { misspeltOption } from '../nearest.ts'
+import { checkSpelling } from '../nearest.ts'
 
 /**
  * Calls a function with a communicator that only this call uses: the program may call other collectives meanwhile. All ranks
@@ -73,8 +73,5 @@ export function checkNames(call: string, options: object, known: readonly string
     throw new TypeError(refusal('options', options, `an object with ${known.join(', ')}`))
   if ('allgather' in options)
     throw new TypeError(`the options come before the communicator; legal: ${call}, {}, communicator)`)
-  for (const name of Object.keys(options)) {
-    const meant = known.includes(name) ? undefined : misspeltOption(name, options, known)
-    if (meant !== undefined) throw new TypeError(`${name} is no option of ${call}, options); did you mean ${meant}?`)
-  }
+  checkSpelling(call, options, known)
 }

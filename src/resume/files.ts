@@ -13,7 +13,6 @@
  * Numbers are little-endian.
  */
 import { closeSync, existsSync, fstatSync, openSync, readSync } from 'node:fs'
-import { deserialize } from 'node:v8'
 import { crc32 } from 'node:zlib'
 import { TYPED_ARRAYS, type TypedArray } from '../wire/types.ts'
 import type { StatePart } from './versions.ts'
@@ -56,6 +55,8 @@ export interface Description extends StatePart {
   readonly arrays: readonly StoredArray[]
   /** Where the rest begins and ends in the data. */
   readonly rest: readonly [start: number, end: number]
+  /** The rest has a second value, with what V8 leaves out of the first one. */
+  readonly isAmended?: boolean | undefined
 }
 
 /** The bytes before the data, without its checksum. */
@@ -75,8 +76,9 @@ export function encodeHead(description: Description): Buffer {
 /** The content of a part. */
 export interface Content {
   readonly description: Description
-  readonly arrays: Record<string, TypedArray>
-  readonly rest: Record<string, unknown>
+  readonly arrays: Map<string, TypedArray>
+  /** All other values, serialised. */
+  readonly rest: Buffer
 }
 
 /** Returns undefined if the file is damaged or not whole. Throws if this version does not know its format. */
@@ -99,17 +101,17 @@ export function readStatePart(path: string): Content | undefined {
         position += length
       }
     }
-    const content: Content['arrays'] = {}
+    const content: Content['arrays'] = new Map()
     for (const { name, type, length, offset } of arrays) {
       read(Buffer.alloc(offset - position))
       const array = createArray(type, length)
       read(new Uint8Array(array.buffer))
-      content[name] = array
+      content.set(name, array)
     }
     read(Buffer.alloc(rest[0] - position))
     const bytes = Buffer.alloc(rest[1] - rest[0])
     read(bytes)
-    return sum === checksum ? { description, arrays: content, rest: deserialize(bytes) as Content['rest'] } : undefined
+    return sum === checksum ? { description, arrays: content, rest: bytes } : undefined
   })
 }
 

@@ -8,6 +8,7 @@ import { readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
 import { constants } from 'node:os'
 import { basename, join, resolve as resolvePath } from 'node:path'
 import { setImmediate as turn, setTimeout as pause } from 'node:timers/promises'
+import { fileURLToPath } from 'node:url'
 import { crc32 } from 'node:zlib'
 import { session } from '../bootstrap/world.ts'
 import { balancedCounts, partitionOf } from '../collectives/blocks.ts'
@@ -15,17 +16,18 @@ import { failures, readOr, refuse } from '../errors.ts'
 import { world } from '../index.ts'
 import { releaseState } from '../launcher/claims.ts'
 import { JobRuns, Looks } from '../launcher/looks.ts'
+import { checkSpelling } from '../nearest.ts'
 import type { SavingOrder, SavingReport } from '../protocol/saving.ts'
 import { counted, quoteForShell } from '../text.ts'
 import type { TypedArray } from '../wire/types.ts'
 import { createArray, describePart, readStatePart, type Content, type Description, type StoredArray } from './files.ts'
 import { restoreState, type Rows } from './snapshot.ts'
 import { Storage, WriterThread, type StorageOptions } from './storage.ts'
-import { choose, latestOf, partName } from './versions.ts'
+import { choose, isOfState, isPart, latestOf, markOf, partName } from './versions.ts'
 
 export interface ResumeOptions<S> {
   /** Where the state is kept, at the same path on all hosts. @default the name of the program with its arguments, ending in .state, in the working directory */
-  directory?: string | undefined
+  directory?: string | URL | undefined
   /** Seconds from one save to the next. @default 60 */
   every?: number | undefined
   /** The typed arrays of which each rank has some rows, with the elements of a row: lets any number of ranks go on. */
@@ -39,7 +41,11 @@ export interface Resumed<S> {
   readonly steps: (count: number) => AsyncIterableIterator<number>
 }
 
-type CheckedOptions = Omit<ResumeOptions<object>, 'rows'> & { readonly rows?: Rows | undefined }
+interface CheckedOptions {
+  readonly directory: string | undefined
+  readonly every: number
+  readonly rows: Rows | undefined
+}
 
 let isCalled = false
 
@@ -54,29 +60,34 @@ export async function resume<S extends object>(
   first: () => S | Promise<S>,
   options: ResumeOptions<S> = {},
 ): Promise<Resumed<S>> {
-  checkArguments(first, options)
+  if (typeof first !== 'function') throw refuse('first', first, 'a function that makes the first state')
+  const checked = checkOptions(options)
   if (isCalled) throw new Error('resume was called a second time; legal: once in a program')
   isCalled = true
-  const loop = new ResumedLoop(options)
+  const loop = new ResumedLoop(checked)
   const state = (await loop.open()) ?? (await first())
-  if (typeof state !== 'object' || state === null || Array.isArray(state) || ArrayBuffer.isView(state))
-    throw refuse('the result of first()', state, 'an object with all that changes, as { sum: 0 }')
+  if (Object(state) !== state || ![null, Object.prototype].includes(Object.getPrototypeOf(state)))
+    throw refuse('the result of first()', state, 'a plain object with all that changes, as { sum: 0, seen: new Map() }')
   return { state: state as S, steps: (count) => loop.steps(count, state) }
 }
 
-function checkArguments(first: unknown, options: CheckedOptions): void {
-  if (typeof first !== 'function') throw refuse('first', first, 'a function that makes the first state')
+const OPTIONS = ['directory', 'every', 'rows']
+
+function checkOptions(options: Omit<ResumeOptions<object>, 'rows'> & { rows?: Rows | undefined }): CheckedOptions {
   if (typeof options !== 'object' || options === null)
-    throw refuse('options', options, 'an object with directory, every, rows')
-  const { directory, every = 60, rows } = options
+    throw refuse('options', options, `an object with ${OPTIONS.join(', ')}`)
+  checkSpelling('resume(first', options, OPTIONS)
+  const { directory: place, every = 60, rows } = options
+  const directory = place instanceof URL ? fileURLToPath(place) : place
   if (directory !== undefined && (typeof directory !== 'string' || directory === ''))
     throw refuse('directory', directory, 'a path')
   if (typeof every !== 'number' || !(every >= 0)) throw refuse('every', every, 'seconds, from 0 on')
-  if (rows !== undefined && (typeof rows !== 'object' || rows === null))
+  if (rows !== undefined && (typeof rows !== 'object' || rows === null || Symbol.iterator in rows))
     throw refuse('rows', rows, 'an object, as in { heat: 1 }')
   for (const [name, width] of Object.entries(rows ?? {}))
     if (width !== undefined && !(Number.isSafeInteger(width) && width > 0))
       throw refuse(`rows.${name}`, width, 'the elements of a row, from 1 on')
+  return { directory: directory && resolvePath(directory), every, rows: rows && { ...rows } }
 }
 
 /** The name of the program with its arguments. Two sets of arguments never give the same name. */
@@ -141,9 +152,8 @@ class ResumedLoop {
   }
 
   async #find(): Promise<object | undefined> {
-    const { directory: wanted, rows } = this.#options
+    const { directory: named, rows } = this.#options
     const words = process.argv.slice(2)
-    const named = wanted === undefined ? undefined : resolvePath(wanted)
     const own = resolvePath(stateName(process.argv[1] ?? 'node', words))
     const all = await fromAllRanks(() => ({ named, own, run: randomBytes(4).toString('hex') }))
     const other = all.findIndex((rank) => rank.named !== all[0]?.named)
@@ -183,15 +193,25 @@ class ResumedLoop {
     if (this.#state !== undefined) throw new Error('steps was called a second time; legal: once in a program')
     this.#state = state
     this.#count = count
+    if (count < this.#step && world.rank === 0) {
+      const text = `warning: the saved state is that after ${this.#step} steps, although the loop has only ${count}`
+      this.#report({ kind: 'print', text })
+    }
+    let isWaiting = false
     const iterator: AsyncIterableIterator<number, undefined> = {
       [Symbol.asyncIterator]: () => iterator,
       next: async () => {
+        if (isWaiting)
+          throw new Error('two loops take steps at once; legal: one loop, whose steps await all their work')
         try {
+          isWaiting = true
           return await this.#next()
         } catch (error) {
           // A value that cannot be saved is found while zmpirun's order is obeyed, but the program's line is that of the loop.
           if (error instanceof Error) Error.captureStackTrace(error)
           throw error
+        } finally {
+          isWaiting = false
         }
       },
       return: () => this.#leave(failures.count > this.#failures),
@@ -221,7 +241,7 @@ class ResumedLoop {
     if (this.#hasBegun) return undefined
     this.#hasBegun = true
     for (const signal of SIGNALS) process.on(signal, this.#onSignal)
-    const every = Math.min(this.#options.every ?? 60, LONGEST_PAUSE)
+    const every = Math.min(this.#options.every, LONGEST_PAUSE)
     const count = this.#count === Infinity ? undefined : this.#count
     return { kind: 'begin', step: this.#step, count, every, version: this.#version, isSaved: this.#isSaved }
   }
@@ -374,7 +394,7 @@ async function findOrigin(
     if (choice.kind === 'missing' || (choice.kind === 'first' && latest > 0)) {
       const lost = choice.kind === 'missing' ? choice.names.slice(0, MOST_NAMED).join(', ') : `version ${latest}`
       throw new HopelessError(
-        `the state in ${directory} is not whole: ${lost} missing or damaged; bring the files back, or start anew: rm -r ${quoteForShell(directory)}`,
+        `the state in ${directory} is not whole: ${lost} missing or damaged; bring the files back, or start anew: ${removalOf(directory, names)}`,
       )
     }
     if (search.parts > 1 && areApart(views, search.run))
@@ -400,7 +420,7 @@ async function findOrigin(
     const broken = (await fromAllRanks(() => chosen.flatMap(read))).flat()
     for (const name of broken) damaged.add(name)
     if (broken.length === 0) {
-      tellOrigin(search, chosen[0] as Description)
+      tellOrigin(search, chosen[0] as Description, names)
       const byPart = chosen.map((part) => readers.get(partName(part)) ?? 0)
       return { version, content: await deal(own, chosen, byPart, rows) }
     }
@@ -423,11 +443,6 @@ function listFiles({ directory, run }: Search, { problem, latest }: NonNullable<
   return { names: readdirSync(directory), latest }
 }
 
-/** The first rank of each host makes a file of this name. So it shows whether the hosts share the directory. */
-function markOf(run: string, rank: number): string {
-  return `${run}-${rank}.host`
-}
-
 /** Whether a host has another directory than that of rank 0. */
 function areApart(views: readonly (View | undefined)[], run: string): boolean {
   const sees = (view: View | undefined, rank: number): boolean => view?.names.includes(markOf(run, rank)) === true
@@ -440,7 +455,7 @@ function readersOf(views: readonly (View | undefined)[], hosts: readonly number[
   for (const [leader, view] of views.entries()) {
     const ranks = [...hosts.keys()].filter((rank) => hosts[rank] === hosts[leader])
     for (const name of view?.names ?? [])
-      if (name.endsWith('.part')) candidates.set(name, [...(candidates.get(name) ?? []), ...ranks])
+      if (isPart(name)) candidates.set(name, [...(candidates.get(name) ?? []), ...ranks])
   }
   const readers = new Map<string, number>()
   for (const [name, ranks] of candidates) {
@@ -450,10 +465,17 @@ function readersOf(views: readonly (View | undefined)[], hosts: readonly number[
   return readers
 }
 
+/** How to remove a state. Nobody is told to remove a directory that has other files, too. */
+function removalOf(directory: string, names: readonly string[]): string {
+  return names.every(isOfState)
+    ? `rm -r ${quoteForShell(directory)}`
+    : 'remove the files *.part, *.complete and *.begun there'
+}
+
 /** Says what the job goes on from, and warns if that may not be meant. */
-function tellOrigin(search: Search, { step, program, arguments: words }: Description): void {
+function tellOrigin(search: Search, { step, program, arguments: words }: Description, names: readonly string[]): void {
   const { directory, print } = search
-  print(`goes on from step ${step}; the state is in ${directory}; to start anew: rm -r ${quoteForShell(directory)}`)
+  print(`goes on from step ${step}; the state is in ${directory}; to start anew: ${removalOf(directory, names)}`)
   if (program.join(' ') !== search.program.join(' '))
     print(`warning: ${search.program[0]} is not the program that has saved this state, or has changed since`)
   if (words.join('\0') !== search.arguments.join('\0'))
@@ -485,23 +507,24 @@ async function deal(
     part?.arrays.find((array) => array.name === name)
   const names = Object.keys(rows).filter((name) => rows[name] !== undefined && stored(parts[0], name))
   const first = own.get(0)
-  const others = Object.entries(first?.arrays ?? {}).filter(([name]) => !names.includes(name))
-  const common = await world.broadcast(first && { ...first, arrays: Object.fromEntries(others) }, readers[0])
-  const arrays = { ...common.arrays }
+  const others = [...(first?.arrays ?? [])].filter(([name]) => !names.includes(name))
+  const common = await world.broadcast(first && { ...first, arrays: new Map(others) }, readers[0])
+  const arrays = new Map(common.arrays)
   const outgoing: RowPiece[][] = Array.from({ length: size }, () => [])
   for (const name of names) {
     const from = partitionOf(parts.map((part) => stored(part, name)?.length ?? 0))
     const to = partitionOf(balancedCounts(from.length, size, rows[name]))
-    arrays[name] = createArray(stored(parts[0], name)?.type ?? '', to.counts[rank] ?? 0)
+    arrays.set(name, createArray(stored(parts[0], name)?.type ?? '', to.counts[rank] ?? 0))
     for (const [part, content] of own)
       for (const [target, pieces] of outgoing.entries()) {
         const [begin = 0, count = 0] = [from.starts[part], from.counts[part]]
         const [newBegin = 0, newCount = 0] = [to.starts[target], to.counts[target]]
         const [start, end] = [Math.max(begin, newBegin), Math.min(begin + count, newBegin + newCount)]
-        const data = content.arrays[name]?.subarray(start - begin, end - begin)
+        const data = content.arrays.get(name)?.subarray(start - begin, end - begin)
         if (end > start && data !== undefined) pieces.push({ name, start: start - newBegin, data })
       }
   }
-  for (const { name, start, data } of (await world.alltoall(outgoing)).flat()) arrays[name]?.set(data as never, start)
+  for (const { name, start, data } of (await world.alltoall(outgoing)).flat())
+    arrays.get(name)?.set(data as never, start)
   return { ...common, arrays }
 }

@@ -1,30 +1,34 @@
 /**
  * A state as bytes. Typed arrays directly in the state are copied as they are, all else is serialised.
  *
- * Refuses what would come back as something else: functions, instances of the program's classes, arrays that share memory.
+ * Refuses what would come back as something else: functions, getters, instances of the program's classes, arrays that share memory.
  */
 import { types } from 'node:util'
-import { serialize } from 'node:v8'
+import { DefaultDeserializer, DefaultSerializer } from 'node:v8'
 import { crc32 } from 'node:zlib'
+import { show } from '../errors.ts'
 import { sharedMemory } from '../transport/shared-memory/memory-file.ts'
 import type { TypedArray } from '../wire/types.ts'
-import { arrayTypeOf, type Content, type Description, type StoredArray } from './files.ts'
+import { arrayTypeOf, createArray, type Content, type Description, type StoredArray } from './files.ts'
 
 export type Rows = Readonly<Record<string, number | undefined>>
 
-interface Snapshot extends Pick<Description, 'names' | 'arrays' | 'rest'> {
+interface Snapshot extends Pick<Description, 'names' | 'arrays' | 'rest' | 'isAmended'> {
   /** Identifies all that is not divided into rows. */
   readonly common: number
   /** Writes the data. */
   readonly copy: (target: Uint8Array) => void
 }
 
+/** V8 gives every object a prototype, and leaves out the properties of errors, of maps and the like, and those that are not enumerable. */
+type Amendment = readonly [target: object, hasNoPrototype: boolean, properties: [string, PropertyDescriptor][]]
+
 /** @throws {TypeError | RangeError} that names what cannot be saved */
 export function takeSnapshot(state: object, rows: Rows | undefined): Snapshot {
+  const { digest: common, amendments } = new Inspection(state, rows)
   const entries = Object.entries(state)
-  const { digest: common } = new Inspection(state, rows)
   const arrays: StoredArray[] = []
-  const rest: Record<string, unknown> = {}
+  const rest = Object.create(null) as Record<string, unknown>
   let length = 0
   for (const [name, value] of entries) {
     const type = ArrayBuffer.isView(value) ? arrayTypeOf(value) : undefined
@@ -37,11 +41,18 @@ export function takeSnapshot(state: object, rows: Rows | undefined): Snapshot {
   }
   for (const [name, width] of Object.entries(rows ?? {}))
     if (width !== undefined) checkWholeRows(name, width, (state as Record<string, unknown>)[name])
-  const bytes = serialize(rest)
+  const serializer = new DefaultSerializer()
+  serializer.writeHeader()
+  serializer.writeValue(rest)
+  const isAmended = amendments.length > 0
+  if (isAmended)
+    serializer.writeValue(amendments.map(([target, ...more]) => [target === state ? rest : target, ...more]))
+  const bytes = serializer.releaseBuffer()
   return {
     names: entries.map(([name]) => name),
     arrays,
     rest: [length, length + bytes.length],
+    isAmended,
     common,
     copy(target) {
       for (const { name, offset } of arrays)
@@ -52,8 +63,33 @@ export function takeSnapshot(state: object, rows: Rows | undefined): Snapshot {
 }
 
 /** The state that a part holds, with its names in their order. */
-export function restoreState({ description: { names }, arrays, rest }: Content): Record<string, unknown> {
-  return Object.fromEntries(names.map((name) => [name, arrays[name] ?? rest[name]]))
+export function restoreState({ description: { names, isAmended }, arrays, rest: bytes }: Content): object {
+  const deserializer = new CopyingDeserializer(bytes)
+  deserializer.readHeader()
+  const rest = deserializer.readValue() as Record<string, unknown>
+  const state = Object.fromEntries(names.map((name) => [name, arrays.get(name) ?? rest[name]]))
+  const amendments = isAmended === true ? (deserializer.readValue() as Amendment[]) : []
+  for (const [stored, hasNoPrototype, properties] of amendments) {
+    const target = stored === rest ? state : stored
+    if (hasNoPrototype) Object.setPrototypeOf(target, null)
+    for (const [name, property] of properties) Object.defineProperty(target, name, property)
+  }
+  return state
+}
+
+/** Gives each typed array memory of its own. Node would return views of the serialised bytes, whose `buffer` holds other values. */
+class CopyingDeserializer extends DefaultDeserializer {
+  _readHostObject(): ArrayBufferView {
+    // @ts-expect-error Node documents this method for subclasses, but its types lack it.
+    const view = super._readHostObject() as ArrayBufferView // oxlint-disable-line no-underscore-dangle
+    const type = arrayTypeOf(view)
+    const own =
+      type === undefined
+        ? new DataView(new ArrayBuffer(view.byteLength))
+        : createArray(type, (view as TypedArray).length)
+    bytesOfView(own).set(bytesOfView(view))
+    return own
+  }
 }
 
 function checkWholeRows(name: string, width: number, value: unknown): void {
@@ -75,71 +111,112 @@ const KNOWN: readonly (new (...values: never[]) => object)[] = [
 ]
 const PROTOTYPES: ReadonlySet<unknown> = new Set([null, ...KNOWN.map(({ prototype }) => prototype as object)])
 
+function isKnown(value: object): boolean {
+  return PROTOTYPES.has(Object.getPrototypeOf(value))
+}
+
 interface StateView {
-  readonly path: string
+  readonly steps: readonly Step[]
   readonly view: ArrayBufferView
 }
+
+/** V8 writes values of some 3,000 levels, but runs out of stack when it reads them. */
+const MOST_LEVELS = 1000
+
+/** One step from a value to another: the name of a property, an index, or a key of a Map or Set. */
+type Step = string | number | { readonly key: unknown; readonly isKey: boolean }
 
 /** Looks at all that a state holds. */
 class Inspection {
   /** Identifies all that is not divided into rows. 0 without `rows`. */
   digest = 0
+  readonly amendments: Amendment[] = []
   readonly #state: object
   readonly #rows: Rows | undefined
   readonly #seen = new Set<object>()
   readonly #views = new Map<ArrayBufferLike, StateView[]>()
+  /** The way from the state to the present value. Only errors need it as text. */
+  readonly #steps: Step[] = []
   readonly #number = new Float64Array(1)
   readonly #words = new Int32Array(this.#number.buffer)
 
-  /** @throws {TypeError} that names what cannot be saved */
+  /** @throws {TypeError | RangeError} that names what cannot be saved */
   constructor(state: object, rows: Rows | undefined) {
     this.#state = state
     this.#rows = rows
-    this.#visit(state, 'state')
+    this.#visitObject(state)
     for (const views of this.#views.values()) checkOverlaps(views)
   }
 
-  #visit(value: unknown, path: string): void {
-    if (typeof value === 'function' || typeof value === 'symbol') throw unsavable(path, `a ${typeof value}`)
-    if (typeof value !== 'object' || value === null) return this.#mix(value)
-    if (ArrayBuffer.isView(value)) {
-      this.#note(value, path)
-      if (this.#rows !== undefined) this.digest = crc32(bytesOfView(value), this.digest)
-      return
-    }
-    if (value === this.#state && path !== 'state') throw unsavable(path, 'the state itself')
-    if (this.#seen.has(value)) return
-    this.#seen.add(value)
-    if (types.isSharedArrayBuffer(value)) throw unsavable(path, 'shared memory')
-    if (!PROTOTYPES.has(Object.getPrototypeOf(value)))
-      throw unsavable(path, `an instance of ${value.constructor?.name || 'a class'}`)
-    if (Array.isArray(value)) {
-      this.#mix(value.length)
-      for (let index = 0; index < value.length; index++) this.#visit(value[index], `${path}[${index}]`)
-    } else if (value instanceof Map || value instanceof Set)
-      for (const [key, item] of value.entries()) {
-        this.#visit(key, `a key of ${path}`)
-        this.#visit(item, `${path}.get(${String(key)})`)
-      }
-    else if (value instanceof Date || types.isBoxedPrimitive(value)) this.#mix(value.valueOf())
-    else if (value instanceof ArrayBuffer) this.#note(new Uint8Array(value), path)
-    else if (!(value instanceof RegExp || value instanceof Error))
-      for (const [name, item] of Object.entries(value)) {
-        this.#mix(name)
-        const isDivided = value === this.#state && this.#rows?.[name] !== undefined
-        if (isDivided && ArrayBuffer.isView(item)) this.#note(item, `${path}.${name}`)
-        else this.#visit(item, `${path}.${name}`)
-      }
+  #visit(value: unknown, step: Step): void {
+    const isPrimitive = value === null || (typeof value !== 'object' && typeof value !== 'function')
+    if (isPrimitive && typeof value !== 'symbol') return this.#mix(value)
+    if (this.#steps.push(step) > MOST_LEVELS)
+      throw new RangeError(
+        `${pathOf(this.#steps.slice(0, 3))}… is nested more than ${MOST_LEVELS} levels deep, which cannot be saved; legal: an array of the nodes of a list or a graph, with indexes as links`,
+      )
+    if (typeof value !== 'object') throw this.#unsavable(`a ${typeof value}`)
+    if (value === this.#state) throw this.#unsavable('the state itself')
+    if (ArrayBuffer.isView(value)) this.#visitView(value)
+    else if (!this.#seen.has(value)) this.#visitObject(value)
+    this.#steps.pop()
   }
 
-  #note(view: ArrayBufferView, path: string): void {
+  #visitObject(value: object): void {
+    this.#seen.add(value)
+    if (types.isProxy(value)) throw this.#unsavable('a Proxy')
+    if (types.isSharedArrayBuffer(value)) throw this.#unsavable('shared memory')
+    if (!isKnown(value)) throw this.#unsavable(`an instance of ${value.constructor?.name || 'a class'}`)
+    if (Array.isArray(value)) {
+      this.#mix(value.length)
+      for (let index = 0; index < value.length; index++) this.#visit(value[index], index)
+      return
+    }
+    if (types.isBoxedPrimitive(value)) return this.#mix(value.valueOf())
+    if (value instanceof Map || value instanceof Set)
+      for (const [key, item] of value.entries()) {
+        this.#visit(key, { key, isKey: true })
+        if (value instanceof Map) this.#visit(item, { key, isKey: false })
+      }
+    else if (value instanceof Date) this.#mix(value.valueOf())
+    else if (value instanceof ArrayBuffer) this.#visitView(new Uint8Array(value))
+    this.#visitProperties(value)
+  }
+
+  #visitProperties(value: object): void {
+    const prototype: unknown = Object.getPrototypeOf(value)
+    const isPlain = prototype === null || prototype === Object.prototype
+    const omitted: [string, PropertyDescriptor][] = []
+    const [symbol] = Object.getOwnPropertySymbols(value)
+    if (symbol !== undefined) throw this.#unsavable(`an object with the key ${String(symbol)}`)
+    for (const name of Object.getOwnPropertyNames(value)) {
+      const property = Object.getOwnPropertyDescriptor(value, name) as PropertyDescriptor
+      // An error of a library, such as the cause of a failed fetch(), comes back as an Error.
+      const isForeignCause = name === 'cause' && property.value instanceof Error && !isKnown(property.value)
+      if (value instanceof Error && (name === 'stack' || isForeignCause)) continue
+      if (!('value' in property)) throw unsavable(pathOf([...this.#steps, name]), 'a getter or a setter')
+      this.#mix(name)
+      this.#visit(property.value, name)
+      if (!isPlain || property.enumerable === false) omitted.push([name, property])
+    }
+    if (prototype === null || omitted.length > 0) this.amendments.push([value, prototype === null, omitted])
+  }
+
+  #visitView(view: ArrayBufferView): void {
     const { buffer, byteLength } = view
-    if (types.isSharedArrayBuffer(buffer) || sharedMemory.has(buffer)) throw unsavable(path, 'in shared memory')
+    if (types.isSharedArrayBuffer(buffer) || sharedMemory.has(buffer)) throw this.#unsavable('in shared memory')
     if (!(view instanceof DataView) && arrayTypeOf(view) === undefined)
-      throw unsavable(path, `an instance of ${view.constructor.name}`)
+      throw this.#unsavable(`an instance of ${view.constructor.name}`)
     const views = this.#views.get(buffer) ?? []
-    if (byteLength > 0) views.push({ path, view })
+    if (byteLength > 0) views.push({ steps: [...this.#steps], view })
     this.#views.set(buffer, views)
+    if (this.#rows === undefined) return
+    const isDivided = this.#steps.length === 1 && typeof this.#rows[this.#steps[0] as string] === 'number'
+    if (!isDivided) this.digest = crc32(bytesOfView(view), this.digest)
+  }
+
+  #unsavable(what: string): TypeError {
+    return unsavable(pathOf(this.#steps), what)
   }
 
   #mix(value: unknown): void {
@@ -157,13 +234,20 @@ class Inspection {
 /** Arrays that overlap would have memory of their own after a restart. */
 function checkOverlaps(views: StateView[]): void {
   views.sort((one, other) => one.view.byteOffset - other.view.byteOffset)
-  for (const [index, { path, view }] of views.entries()) {
+  for (const [index, { steps, view }] of views.entries()) {
     const next = views[index + 1]
     if (next !== undefined && next.view.byteOffset < view.byteOffset + view.byteLength)
       throw new TypeError(
-        `${path} and ${next.path} overlap in memory; legal: arrays of their own, as slice() makes them`,
+        `${pathOf(steps)} and ${pathOf(next.steps)} overlap in memory; legal: arrays of their own, as slice() makes them`,
       )
   }
+}
+
+function pathOf(steps: readonly Step[]): string {
+  return steps.reduce<string>((path, step) => {
+    if (typeof step !== 'object') return typeof step === 'number' ? `${path}[${step}]` : `${path}.${step}`
+    return step.isKey ? `a key of ${path}` : `${path}.get(${show(step.key)})`
+  }, 'state')
 }
 
 function unsavable(path: string, what: string): TypeError {

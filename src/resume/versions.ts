@@ -40,11 +40,28 @@ export function noteName(version: number, run: string, note: 'begun' | 'complete
   return `${version}-${run}.${note}`
 }
 
-/** undefined: the file is not of a state. */
+/** The first rank of each host makes a file of this name. So it shows whether the hosts share the directory. */
+export function markOf(run: string, rank: number): string {
+  return `${run}-${rank}.host`
+}
+
+const MARK = /^[0-9a-f]{8}-\d+\.host$/
+const OF_VERSION = /^\d+(-[0-9a-f]{8}(-\d+\.(part|new)|\.(complete|begun))|\.done)$/
+
+/** undefined: the file is not of a version. The directory may have files of the program, too. */
 function parseName(name: string): { version: number; run: string; kind: string } | undefined {
-  const [, version, run = '', kind = ''] =
-    /^(\d+)(?:-([0-9a-f]{8})(?:-\d+)?)?\.(part|new|complete|begun|done)$/.exec(name) ?? []
-  return version === undefined ? undefined : { version: Number(version), run, kind }
+  if (!OF_VERSION.test(name)) return undefined
+  const [version, ...words] = name.split(/[-.]/)
+  return { version: Number(version), run: words.length > 1 ? (words[0] ?? '') : '', kind: words.at(-1) ?? '' }
+}
+
+export function isPart(name: string): boolean {
+  return parseName(name)?.kind === 'part'
+}
+
+/** Whether zmpi has made a file of this name. */
+export function isOfState(name: string): boolean {
+  return name === 'lock' || MARK.test(name) || OF_VERSION.test(name)
 }
 
 /** The highest number of a version in these names. */
@@ -95,7 +112,7 @@ function completeVersions(parts: readonly StatePart[]): StatePart[][] {
 export function unneeded(all: readonly string[], version: number, run: string, before: StatePart['before']): string[] {
   return all.filter((name) => {
     const known = parseName(name)
-    if (known === undefined) return name.endsWith('.host')
+    if (known === undefined) return MARK.test(name)
     const isOwn = known.version === version && known.run === run
     const isBefore = known.kind === 'part' && known.version === before?.[0] && known.run === before[1]
     return known.version <= version && !isOwn && !isBefore

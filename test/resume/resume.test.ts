@@ -87,6 +87,36 @@ describe('a loop that goes on from saved state', () => {
     expect(stderr).to.match(/next: see .+resumed\.mjs:\d+/)
   })
 
+  it('never advises to remove a directory that has other files, and warns of a state behind the last step @more', async () => {
+    const env = { STATE: '.' }
+    writeFileSync(join(cwd, 'results.txt'), '')
+    const first = new Run(['-n', '2', RESUMED, '10000', 'slow'], { cwd, env, timeout: 60_000 })
+    await first.until(/step 10/)
+    first.kill('SIGINT')
+    await first.ended
+    const { stderr } = await zmpirun(['-n', '2', RESUMED, '5'], { cwd, env })
+    expect(stderr).to.include('to start anew: remove the files *.part').and.not.include('rm -r')
+    expect(stderr).to.match(/the saved state is that after \d+ steps, although the loop has only 5/)
+  })
+
+  for (const [mistake, text, message] of [
+    ['a Map as the state', 'await resume(() => new Map())', 'the result of first() is a Map; legal: a plain object'],
+    ['a misspelt option', 'await resume(() => ({}), { evry: 1 })', 'did you mean every?'],
+    ['a short name of an option', "await resume(() => ({}), { dir: 'here' })", 'did you mean directory?'],
+    [
+      'two loops at once',
+      `const all = (await resume(() => ({}), { directory: new URL('./state', import.meta.url) })).steps(9)
+       await Promise.all([1, 2].map(async () => { for await (const step of all); }))`,
+      'two loops take steps at once',
+    ],
+  ] as const)
+    it(`refuses ${mistake} @more`, async () => {
+      writeFileSync(join(cwd, 'wrong.mjs'), `import { resume } from 'zmpi/resume'\n${text}`)
+      const { code, stderr } = await run('wrong.mjs')
+      expect(stderr).to.include(message)
+      expect(code).to.equal(1)
+    })
+
   it('lets no second job use the directory @more', async () => {
     const first = new Run(['-n', '2', RESUMED, '10000', 'slow'], { cwd, timeout: 60_000 })
     await first.until(/step 10/)

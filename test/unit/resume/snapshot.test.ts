@@ -12,9 +12,9 @@ const path = join(directory, 'a.part')
 
 /** Writes a state as the worker thread of a rank does. */
 function store(state: object): void {
-  const { names, arrays, rest, copy } = takeSnapshot(state, undefined)
+  const { names, arrays, rest, isAmended, copy } = takeSnapshot(state, undefined)
   const part = { version: 2, run: '0000000a', rank: 0, parts: 1, step: 7, before: [1, '0000000a'] as const }
-  const head = encodeHead({ ...part, program: ['heat.ts', 1], arguments: ['10'], names, arrays, rest })
+  const head = encodeHead({ ...part, program: ['heat.ts', 1], arguments: ['10'], names, arrays, rest, isAmended })
   const data = Buffer.alloc(rest[1])
   copy(data)
   head.writeUInt32LE(crc32(data), DATA_CHECKSUM)
@@ -25,6 +25,13 @@ function restored(): unknown {
   const content = readStatePart(path)
   return content && restoreState(content)
 }
+
+function roundTrip<S extends object>(state: S): S {
+  store(state)
+  return restored() as S
+}
+
+const chain = (length: number): object => Array.from({ length }).reduce<object>((next) => ({ next }), {})
 
 describe('a state as a file', () => {
   after(() => rmSync(directory, { recursive: true }))
@@ -54,6 +61,50 @@ describe('a state as a file', () => {
     store(state)
     expect(restored()).to.deep.equal(state)
     expect(Object.keys(restored() as object)).to.deep.equal(Object.keys(state))
+  })
+
+  it('may have names that every object inherits', () => {
+    const words = JSON.parse('{ "constructor": 3, "toString": 4, "__proto__": 5 }') as object
+    expect(Object.entries(roundTrip(words))).to.deep.equal(Object.entries(words))
+    const divided = Object.fromEntries([['__proto__', Float64Array.of(1)]])
+    expect(Object.entries(roundTrip(divided))).to.deep.equal(Object.entries(divided))
+  })
+
+  it('keeps objects without a prototype, in which a program counts any words', () => {
+    const counts = Object.assign(Object.create(null) as object, { the: 1 })
+    const state = roundTrip(Object.assign(Object.create(null) as object, { counts, all: [counts] }))
+    expect([state, state.counts].map((each) => 'constructor' in each)).to.deep.equal([false, false])
+    expect(state.all[0]).to.equal(state.counts)
+  })
+
+  it('keeps the properties of errors and maps, those that are not enumerable, and the place of a search', () => {
+    const cause = new (class SocketError extends Error {})('closed')
+    const state = roundTrip({
+      error: Object.assign(new TypeError('gone', { cause }), { code: 'ENOENT' }),
+      map: Object.assign(new Map(), { hits: 2 }),
+      search: Object.assign(/a/g, { lastIndex: 3 }),
+      hidden: Object.defineProperty({}, 'id', { value: 7 }),
+    })
+    expect(state.error).to.be.instanceOf(TypeError).and.include({ message: 'gone', code: 'ENOENT' })
+    expect(state.error.cause).to.include({ message: 'closed' })
+    expect([state.map.hits, state.search.lastIndex]).to.deep.equal([2, 3])
+    expect(Object.getOwnPropertyDescriptor(state.hidden, 'id')).to.include({ value: 7, enumerable: false })
+  })
+
+  it('gives arrays within objects memory of their own', () => {
+    const views = [Uint8Array.of(1, 2, 3), Float64Array.of(4), Buffer.from('five'), new DataView(new ArrayBuffer(6))]
+    const state = roundTrip({ views })
+    expect(state.views).to.deep.equal(views)
+    expect(state.views.map(({ constructor }) => constructor)).to.deep.equal(views.map(({ constructor }) => constructor))
+    expect(state.views.map(({ buffer }) => buffer.byteLength)).to.deep.equal([3, 8, 4, 6])
+  })
+
+  it('is nested only as deep as it can be read', () => {
+    expect(JSON.stringify(roundTrip({ list: chain(999) }))).to.equal(JSON.stringify({ list: chain(999) }))
+    expect(() => store({ list: chain(2000) })).to.throw(
+      RangeError,
+      /^state\.list\.next\.next… is nested more than 1000/,
+    )
   })
 
   it('is not read if a byte is missing or wrong', () => {
@@ -99,6 +150,13 @@ describe('a state as a file', () => {
   for (const [name, state, message] of [
     ['a function', { on: () => {} }, /^state\.on is a function, which cannot be saved/],
     ['an instance of a class', { list: [new (class Rod extends Map {})()] }, /^state\.list\[0\] is an instance of Rod/],
+    ['a getter', { rod: Object.defineProperty({}, 'mean', { get: () => 1 }) }, /^state\.rod\.mean is a getter/],
+    ['a symbol as key', { rod: { [Symbol('id')]: 1 } }, /^state\.rod is an object with the key Symbol\(id\)/],
+    [
+      'a proxy',
+      { rods: new Map([[Object.create(null), new Proxy({}, {})]]) },
+      /^state\.rods\.get\(an object\) is a Proxy/,
+    ],
     ['shared memory', { all: new Float64Array(new SharedArrayBuffer(8)) }, /^state\.all is in shared memory/],
   ] as const)
     it(`refuses ${name} by its name`, () => expect(() => takeSnapshot(state, undefined)).to.throw(TypeError, message))

@@ -71,8 +71,21 @@ describe('versions of a state', () => {
       'notes.txt',
       'lock',
     ]
-    const old = ['4-0000000a-0.part', '4-0000000b-0.new', '3-0000000b.begun', '2-0000000a-0.part', '1.done', 'x.host']
+    const old = [
+      '4-0000000a-0.part',
+      '4-0000000b-0.new',
+      '3-0000000b.begun',
+      '2-0000000a-0.part',
+      '1.done',
+      '0000000a-0.host',
+    ]
     expect(unneeded([...old, ...kept], 5, '0000000b', [3, '0000000a'])).to.deep.equal(old)
+  })
+
+  it('leave the files of the program alone', () => {
+    const names = ['0.part', '1.new', '2.complete', '1-0000000a.part', 'my.host', 'notes.txt']
+    expect(unneeded(names, 5, '0000000b', null)).to.deep.equal([])
+    expect(choose(names, [])).to.deep.equal({ kind: 'first', isDone: false })
   })
 
   it('need one part only, if that is all there is to them', () => {
