@@ -55,6 +55,8 @@ export interface CollectiveCall {
   /** Members of a new communicator. */
   readonly ranks?: readonly number[]
   readonly grid?: { readonly dimensions: readonly number[]; readonly periodic: readonly boolean[] }
+  /** The call of the program for which zmpi makes this one, such as `lines()`. */
+  readonly reportedCall?: string | undefined
 }
 
 const CODES: ReadonlyMap<string, number> = new Map(OPERATIONS.map((operation, index) => [operation, index + 1]))
@@ -103,7 +105,8 @@ export class Signature {
   /** `allreduce(Float64Array of length 3, Op.sum)`. Made when asked for. */
   get text(): string {
     const { operation, root, op, counts, width, ranks, grid } = this.#call
-    if (op?.reportedCall !== undefined) return op.reportedCall
+    const { reportedCall = op?.reportedCall } = this.#call
+    if (reportedCall !== undefined) return reportedCall
     const parts: string[] = []
     const agreed = agreement(this.#call)
     if (agreed !== 'nothing' && this.#kind !== 'undefined') {
@@ -120,8 +123,8 @@ export class Signature {
   }
 }
 
-function isPlainCall({ counts, width, ranks, grid }: CollectiveCall): boolean {
-  return counts === undefined && width === undefined && ranks === undefined && grid === undefined
+function isPlainCall({ counts, width, ranks, grid, reportedCall }: CollectiveCall): boolean {
+  return (counts ?? width ?? ranks ?? grid ?? reportedCall) === undefined
 }
 
 function kindOf(value: unknown): string {
@@ -149,11 +152,9 @@ function agreement({ operation, op, counts }: CollectiveCall): Agreement {
 function hashOf(call: CollectiveCall): number {
   let hash = mix(0x811c9dc5, CODES.get(call.operation) ?? 0)
   hash = mix(hash, call.root ?? -1)
-  if (call.op !== undefined) {
-    const name = call.op.reportedCall ?? call.op.name
-    for (let i = 0; i < name.length; i++) hash = mix(hash, name.charCodeAt(i))
-    hash = mix(hash, isBuiltIn(call.op) ? 1 : 2)
-  }
+  const name = call.reportedCall ?? call.op?.reportedCall ?? call.op?.name ?? ''
+  for (let i = 0; i < name.length; i++) hash = mix(hash, name.charCodeAt(i))
+  if (call.op !== undefined) hash = mix(hash, isBuiltIn(call.op) ? 1 : 2)
   const agreed = agreement(call)
   if (agreed !== 'nothing') hash = mix(hash, typeCode(call.value))
   if (agreed === 'type and count' && isTypedArray(call.value)) hash = mix(hash, call.value.length)

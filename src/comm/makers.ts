@@ -29,8 +29,8 @@ export class Makers {
     this.#make = make
   }
 
-  duplicate(): Promise<Communicator> {
-    return this.#agree({ operation: 'duplicate' }, this.#context).then(
+  duplicate(reportedCall: string | undefined): Promise<Communicator> {
+    return this.#agree({ operation: 'duplicate', reportedCall }, this.#context).then(
       (context = 0) => this.#made(this.#context, context, 'duplicate').comm,
     )
   }

@@ -298,8 +298,9 @@ export class RankCommunicator implements Communicator {
     return collective(this, { operation: 'alltoallInto', value: target, counts }, options, target, values, options)
   }
 
-  duplicate(): Promise<Communicator> {
-    return makersOf(this, 'duplicate').duplicate()
+  /** Only zmpi's own modules pass an argument. */
+  duplicate(call?: Pick<CollectiveCall, 'reportedCall'>): Promise<Communicator> {
+    return makersOf(this, 'duplicate').duplicate(call?.reportedCall)
   }
 
   split(color: number | undefined, key = 0): Promise<Communicator | undefined> {

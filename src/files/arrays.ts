@@ -1,6 +1,7 @@
 /** `writeArray` and `readArray`: one array in a `.npy` file of NumPy, of which every rank has a block. */
 import { constants } from 'node:fs'
 import { open, realpath, rename, rm, stat, type FileHandle } from 'node:fs/promises'
+import { resolve as resolvePath } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { checkIntegers, refusal } from '../errors.ts'
@@ -9,7 +10,7 @@ import type { TypedArrayConstructor } from '../tasks/shared.ts'
 import { loadNative } from '../transport/native.ts'
 import { bytesOf, isTypedArray, TYPED_ARRAYS } from '../wire/types.ts'
 import * as npy from './npy.ts'
-import { agree, checkNames, fromRoot, together } from './together.ts'
+import { agree, checkCall, fromRoot, together } from './together.ts'
 
 export interface WriteArrayOptions {
   /** Where this rank's block begins in the whole array. @default the blocks one below the other, in rank order */
@@ -45,27 +46,70 @@ export async function writeArray(
   options: WriteArrayOptions = {},
   communicator: Communicator = world,
 ): Promise<void> {
-  checkNames('writeArray(path, block', options, ['start'])
-  await together(communicator, async (own) => {
-    const host = hostName()
-    const facts = async () => ({ ...describe(elementsOf(block), options.start), host })
-    const all = await agree(own, facts())
-    const layout = npy.layOut(all)
-    const header = npy.formatHeader(npy.codeOf(layout.type), layout.whole)
-    const size = header.length + npy.elementCount(layout.whole) * layout.type.BYTES_PER_ELEMENT
-    const file = await fromRoot(own, () => createPart(path, header, size))
-    try {
-      await agree(own, writeStretch(file, header.length, elementsOf(block), layout, own))
-      await fromRoot(own, () => rename(file.part, file.path))
-    } catch (error) {
-      await rm(file.part, { force: true })
-      throw error
-    }
-    // On a shared file system, other hosts may still remember the old directory. One rank of each looks.
-    const hosts = all.map((each) => each.host)
-    const isLooking = host !== hosts[0] && hosts.indexOf(host) === own.rank
-    if (new Set(hosts).size > 1) await agree(own, isLooking ? untilVisible(file) : Promise.resolve())
-  })
+  checkCall('writeArray(path, block', options, ['start'], communicator)
+  if (Reflect.get(options, 'shape') !== undefined && isTypedArray(block))
+    throw new TypeError('shape is no option of writeArray; legal: writeArray(path, part(array, { shape }))')
+  const [start, earlier] = [copyOf(options.start), writes.get(communicator)]
+  let end: (value: Promise<void> | undefined) => void = () => {}
+  writes.set(communicator, new Promise((resolve) => (end = resolve)))
+  try {
+    await together('writeArray', communicator, async (own) => {
+      await earlier
+      await writeBlock(path, block, start, own)
+    })
+  } finally {
+    end(earlier)
+  }
+}
+
+async function writeBlock(
+  path: string | URL,
+  block: TypedArray | Part,
+  start: readonly number[] | undefined,
+  own: Communicator,
+): Promise<void> {
+  const host = hostName()
+  const facts = async () => ({ ...describe(elementsOf(block), start), host, ...namesOf(path) })
+  const all = await agree(own, facts())
+  checkPaths(all)
+  const layout = npy.layOut(all)
+  const header = npy.formatHeader(npy.codeOf(layout.type), layout.whole)
+  const size = header.length + npy.elementCount(layout.whole) * layout.type.BYTES_PER_ELEMENT
+  const file = await fromRoot(own, () => createPart(namesOf(path).given, header, size))
+  try {
+    await agree(own, writeStretch(file, header.length, elementsOf(block), layout, own))
+    await fromRoot(own, () => rename(file.part, file.path))
+  } catch (error) {
+    await rm(file.part, { force: true })
+    throw error
+  }
+  // On a shared file system, other hosts may still remember the old directory. One rank of each looks.
+  const hosts = all.map((each) => each.host)
+  const isLooking = host !== hosts[0] && hosts.indexOf(host) === own.rank
+  if (new Set(hosts).size > 1) await agree(own, isLooking ? untilVisible(file) : Promise.resolve())
+}
+
+/** The latest call on each communicator. The next one waits for it, because both may write the same file. */
+const writes = new WeakMap<Communicator, Promise<void>>()
+
+/** Leaves a wrong argument as it is, for its error. */
+function copyOf(lengths: readonly number[] | undefined): readonly number[] | undefined {
+  return Array.isArray(lengths) ? lengths.slice() : lengths
+}
+
+function namesOf(path: string | URL): { readonly given: string; readonly absolute: string } {
+  const given = path instanceof URL ? fileURLToPath(path) : path
+  if (typeof given !== 'string') throw new TypeError(refusal('path', path, 'a text or a URL'))
+  return { given, absolute: resolvePath(given) }
+}
+
+/** All blocks go to the path of rank 0, so the files of other paths would never exist. */
+function checkPaths(all: readonly ReturnType<typeof namesOf>[]): void {
+  const other = all.findIndex(({ given, absolute }) => given !== all[0]?.given && absolute !== all[0]?.absolute)
+  if (other !== -1)
+    throw new TypeError(
+      `rank 0 writes ${all[0]?.given}, and rank ${other} ${all[other]?.given}; legal: the same path on all ranks, or for a file of each rank: writeArray(path, block, {}, self)`,
+    )
 }
 
 type BlockElements = Pick<Part, 'array' | 'offset' | 'shape' | 'strides'>
@@ -93,8 +137,7 @@ function checkLengths(name: string, values: readonly number[], dimensions: numbe
 /** A file that gets its name later. Other hosts know it by its inode. */
 type PartFile = Awaited<ReturnType<typeof createPart>>
 
-async function createPart(path: string | URL, header: Buffer, size: number) {
-  const given = path instanceof URL ? fileURLToPath(path) : path
+async function createPart(given: string, header: Buffer, size: number) {
   const target = await realpath(given).catch(() => given)
   const old = await stat(target).catch(() => undefined)
   if (old?.isFile() === false) throw new TypeError(`${target} is no regular file; legal: the path of a new or old file`)
@@ -214,7 +257,9 @@ export async function readArray<A extends TypedArray>(
   options: ReadArrayOptions<A> = {},
   communicator: Communicator = world,
 ): Promise<FileBlock<A>> {
-  checkNames('readArray(path', options, ['start', 'shape', 'type'])
+  checkCall('readArray(path', options, ['start', 'shape', 'type'], communicator)
+  // The program may change its options after the call.
+  const [{ type }, place] = [options, { start: copyOf(options.start), shape: copyOf(options.shape) }]
   const file = await open(path)
   try {
     const name = path instanceof URL ? fileURLToPath(path) : path
@@ -228,10 +273,10 @@ export async function readArray<A extends TypedArray>(
     const due = head.length + npy.elementCount(whole) * Type.BYTES_PER_ELEMENT
     if (size < due)
       throw new RangeError(`${name} has ${size} bytes, but its header tells of ${due}; next: write the file again`)
-    const wanted = options.type as npy.ElementType | undefined
+    const wanted = type as npy.ElementType | undefined
     if (wanted !== undefined && !(TYPED_ARRAYS.includes(wanted) && npy.codeOf(wanted) === npy.codeOf(Type)))
       throw new TypeError(`type is ${wanted.name ?? String(wanted)}; legal: ${Type.name}, which ${name} has`)
-    const { start: from, shape } = blockIn(whole, options, communicator)
+    const { start: from, shape } = blockIn(whole, place, communicator)
     const array = new (wanted ?? Type)(npy.elementCount(shape))
     const native = array.byteLength < LARGE ? '' : loadNative()
     // Puts the array into huge pages, where the system has any.

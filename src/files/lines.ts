@@ -2,8 +2,9 @@
 import { isUtf8 } from 'node:buffer'
 import { closeSync, fstatSync, openSync, readSync, statSync } from 'node:fs'
 import { open, type FileHandle } from 'node:fs/promises'
+import { crc32 } from 'node:zlib'
 import { world, type Communicator } from '../index.ts'
-import { agree, checkNames, fromRoot, together } from './together.ts'
+import { agree, checkCall, fromRoot, together } from './together.ts'
 
 export interface LinesOptions {
   /** A name that `TextDecoder` knows, such as `latin1`, except UTF-16 and ISO-2022-JP. @default utf-8 */
@@ -30,8 +31,9 @@ export function lines(
   const isCommunicator = 'allgather' in Object(second)
   const communicator = isCommunicator ? (second as Communicator) : third
   const options: LinesOptions = isCommunicator ? {} : (second as LinesOptions)
-  checkNames('lines(path', options, ['encoding'])
+  checkCall('lines(path', options, ['encoding'], communicator)
   return readTogether(
+    'lines',
     path,
     options.encoding,
     communicator,
@@ -52,6 +54,7 @@ export function lines(
  * begins. It gets what `prepare` has returned on each rank, and makes lists of elements.
  */
 export function readTogether<P, E>(
+  name: string,
   path: string | URL,
   encoding: string | undefined,
   communicator: Communicator,
@@ -61,10 +64,10 @@ export function readTogether<P, E>(
   const decoder = decoderOf(encoding)
   // Lines that are appended after the call do not belong to it.
   const look = communicator.rank === 0 ? lookAt(path) : undefined
-  const prepared = together(communicator, async (own) => {
+  const prepared = together(name, communicator, async (own) => {
     const bounds = await fromRoot(own, () => look as Promise<Bounds>)
     const step = async (): Promise<P> => {
-      const file = await open(path)
+      const file = await openAgain(path, bounds)
       try {
         return await prepare(textFile(path, file, decoder, bounds), own)
       } finally {
@@ -77,7 +80,7 @@ export function readTogether<P, E>(
   for (const promise of [look, prepared]) promise?.catch(() => {})
   async function* lists(): AsyncGenerator<readonly E[], void> {
     const { bounds, parts } = await prepared
-    const file = await open(path)
+    const file = await openAgain(path, bounds)
     try {
       yield* read(textFile(path, file, decoder, bounds), parts)
     } finally {
@@ -101,26 +104,66 @@ const OTHER_FORMATS: readonly (readonly [start: RegExp, format: string, legal: s
   [/^(fffe|feff|00..00..|..00..00)/, 'text in UTF-16', 'UTF-8 (iconv -f UTF-16 -t UTF-8 converts it)'],
 ]
 
-/** The bytes of a file that are its text, without a byte order mark. */
+/** A file as rank 0 has seen it at the call. */
 interface Bounds {
+  /** The bytes that are its text, without a byte order mark. */
   readonly begin: number
   readonly size: number
+  readonly path: string
+  readonly inode: number
+  /** See `digestOf`. */
+  readonly digest: number
 }
 
 /** Looks at the file within the call, not later. */
 async function lookAt(path: string | URL): Promise<Bounds> {
   // To open a pipe could take for ever.
-  if (!statSync(path).isFile())
-    throw new TypeError(`${String(path)} is no regular file: ranks cannot divide it; legal: a file on a disk`)
+  if (!statSync(path).isFile()) throw irregular(path)
   const file = openSync(path, 'r')
   try {
     const head = Buffer.alloc(10)
     const start = head.toString('hex', 0, readSync(file, head, 0, head.length, 0))
     const [, format, legal] = OTHER_FORMATS.find(([pattern]) => pattern.test(start)) ?? []
     if (format !== undefined) throw new TypeError(`${String(path)} is ${format}; legal: ${legal}`)
-    return { size: fstatSync(file).size, begin: start.startsWith('efbbbf') ? 3 : 0 }
+    const { size, ino: inode } = fstatSync(file)
+    // The files in /proc have text, but no size.
+    if (size === 0 && start !== '') throw irregular(path)
+    return { size, begin: start.startsWith('efbbbf') ? 3 : 0, path: String(path), inode, digest: digestOf(file, size) }
   } finally {
     closeSync(file)
+  }
+}
+
+function irregular(path: string | URL): TypeError {
+  return new TypeError(`${String(path)} is no regular file: ranks cannot divide it; legal: a file on a disk`)
+}
+
+/** Bytes at each end of a file by which ranks tell it from another one. */
+const SAMPLE = 4096
+
+/** A checksum of both ends of the first `size` bytes. */
+function digestOf(file: number, size: number): number {
+  const bytes = Buffer.allocUnsafe(Math.min(SAMPLE, size))
+  const add = (sum: number, position: number): number =>
+    crc32(bytes.subarray(0, readSync(file, bytes, 0, bytes.length, position)), sum)
+  return add(add(0, 0), size - bytes.length)
+}
+
+/** Opens the file of rank 0, or a copy of it. In any other file, this rank would read a part and lose the rest. */
+async function openAgain(path: string | URL, first: Bounds): Promise<FileHandle> {
+  const file = await open(path)
+  try {
+    const { size, ino } = fstatSync(file.fd)
+    const mayGrow = String(path) === first.path || ino === first.inode
+    if ((mayGrow || size === first.size) && digestOf(file.fd, first.size) === first.digest) return file
+    throw new Error(
+      String(path) === first.path
+        ? `${first.path} is not the file that rank 0 has seen at the call; legal: the same file on all hosts, which may only grow while ranks read it`
+        : `${String(path)} is not the file that rank 0 reads, ${first.path}; legal: the same file on all ranks, or the communicator self for a file of each rank`,
+    )
+  } catch (error) {
+    await file.close()
+    throw error
   }
 }
 

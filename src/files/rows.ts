@@ -8,7 +8,7 @@
  */
 import { world, type Communicator } from '../index.ts'
 import { readTogether, type TextFile } from './lines.ts'
-import { checkNames } from './together.ts'
+import { checkCall } from './together.ts'
 
 export interface TableOptions<Name extends string = string> {
   /** The line with the names, from 1. @default the first row */
@@ -32,13 +32,15 @@ export function rows<Name extends string = string>(
   options: TableOptions<Name> = {},
   communicator: Communicator = world,
 ): AsyncIterableIterator<Record<Name, string>> {
-  checkOptions(options)
+  checkCall('rows(path', options, ['header', 'columns', 'separator', 'encoding'], communicator)
+  const layout = checkLayout(options)
   return readTogether(
+    'rows',
     path,
     options.encoding,
     communicator,
     async (file, own) => {
-      const { table, begin } = await readHeader(file, options)
+      const { table, begin } = await readHeader(file, layout)
       const [from, to] = await file.share(begin, own)
       const scanAs = (isWithinQuotes: boolean) =>
         new QuoteScan(isWithinQuotes, from, to, table.separators, file.encoding)
@@ -60,9 +62,8 @@ export function rows<Name extends string = string>(
   )
 }
 
-function checkOptions(options: TableOptions): void {
-  checkNames('rows(path', options, ['header', 'columns', 'separator', 'encoding'])
-  const { header, columns, separator } = options
+/** Returns a copy, because the program may change its options after the call. */
+function checkLayout({ header, columns, separator }: TableOptions): TableOptions {
   if (header !== undefined && !(Number.isSafeInteger(header) && header >= 1))
     throw new RangeError(`header is ${String(header)}; legal: the number of the line with the names, from 1 on`)
   if (columns !== undefined) {
@@ -72,10 +73,11 @@ function checkOptions(options: TableOptions): void {
     if (twice !== undefined)
       throw new RangeError(`columns has the name ${JSON.stringify(twice)} twice; legal: one name for each column`)
   }
-  if (separator !== undefined && !/^[^"\r\n\x80-\uffff]$/.test(separator))
+  if (separator !== undefined && (typeof separator !== 'string' || !/^[^"\r\n\x80-\uffff]$/.test(separator)))
     throw new TypeError(
       `separator is ${JSON.stringify(separator)}; legal: one ASCII character, but no quote and no line end`,
     )
+  return { header, columns: columns && [...columns], separator }
 }
 
 /**

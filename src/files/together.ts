@@ -6,10 +6,19 @@ import { checkSpelling } from '../nearest.ts'
 /**
  * Calls a function with a communicator that only this call uses: the program may call other collectives meanwhile. All ranks
  * call it in the same order as other collectives.
+ * @param name of the function that the program has called, for errors and reports
  */
-export async function together<T>(communicator: Communicator, work: (own: Communicator) => Promise<T>): Promise<T> {
+export async function together<T>(
+  name: string,
+  communicator: Communicator,
+  work: (own: Communicator) => Promise<T>,
+): Promise<T> {
   if (communicator.size === 1) return work(communicator)
-  const own = await communicator.duplicate()
+  const named: { duplicate(call: { readonly reportedCall: string }): Promise<Communicator> } = communicator
+  const own = await named.duplicate({ reportedCall: `${name}()` }).catch((error: Error) => {
+    error.message = error.message.replace(/^duplicate(\(.*?\)| to rank \d+ \(tag \d+\))/, `${name}()`)
+    throw error
+  })
   try {
     return await work(own)
   } finally {
@@ -65,10 +74,12 @@ export async function fromRoot<T>(communicator: Communicator, work: () => Promis
 }
 
 /**
- * Refuses a communicator in place of the options, and a misspelt option.
+ * Refuses a communicator in place of the options, a misspelt option, and anything else in place of the communicator.
  * @param call its beginning, such as `rows(path`
  */
-export function checkNames(call: string, options: object, known: readonly string[]): void {
+export function checkCall(call: string, options: object, known: readonly string[], communicator: unknown): void {
+  if (!('allgather' in Object(communicator)))
+    throw new TypeError(refusal('communicator', communicator, 'a communicator, such as world'))
   if (typeof options !== 'object' || options === null)
     throw new TypeError(refusal('options', options, `an object with ${known.join(', ')}`))
   if ('allgather' in options)

@@ -30,6 +30,14 @@ const MOST_LISTED = 32
 /** How ranks wait that serve a pool of `zmpi/pool`. */
 const SERVING = 'messages(source 0, tag 1) on world.duplicate'
 
+function remedyOfDeadlock(report: string): string {
+  if (!report.includes(SERVING)) return 'compare both ends of each wait: rank, tag, communicator and order of the calls'
+  const [, call] = / in (lines|rows|writeArray)\(\)/.exec(report) ?? []
+  return call === undefined
+    ? 'if these ranks serve a pool, give pool() a function as second argument: then all ranks go on after it'
+    : `the other ranks serve a pool and never call ${call}(): pass the communicator self as its last argument`
+}
+
 export function failureBlock(facts: FailureFacts): string {
   const { failure, rank, others, activity, speaker = 'zmpirun' } = facts
   const { lines, alreadyShown } = facts.lastWords
@@ -166,13 +174,7 @@ function explain(
         lossLines(failure.losses),
       ]
     case 'deadlock':
-      return [
-        failure.lines[0] ?? 'deadlock',
-        failure.lines.some((line) => line.includes(SERVING))
-          ? 'if these ranks serve a pool, give pool() a function as second argument: then all ranks go on after it'
-          : 'compare both ends of each wait: rank, tag, communicator and order of the calls',
-        failure.lines.slice(1),
-      ]
+      return [failure.lines[0] ?? 'deadlock', remedyOfDeadlock(failure.lines.join('\n')), failure.lines.slice(1)]
     case 'unreceived':
       return [
         'messages that nobody received (--strict):',
@@ -423,6 +425,8 @@ const REMEDIES: Readonly<
     /MpiError.*: (rank \d+) was killed by SIGKILL while it ran the task (\w+)/,
   "throw an Error instead of a plain value, to see the line: throw new Error('…')":
     /use `node --trace-uncaught|^UnhandledPromiseRejection: /im,
+  'let every rank call $1(), or pass the communicator self as its last argument: then this rank has the whole file':
+    /(?:^|\n)MpiError.*: (lines|rows|writeArray)\(\) .*: rank \d+ has (?:ended|exited with code 0)/,
   'let every rank call $1(): rank $2 has ended without it':
     /(?:^|\n)MpiError.*: (barrier|broadcast|scatter|gather|allgather|alltoall|reduce|allreduce|reduceScatter|scan|exclusiveScan|duplicate|split|subset|cartesian|free|pool|counter|lock|queue|sharedArray)(?:Into|ByHost)?\(.* cannot complete: rank (\d+) has/,
   'see whether rank $1 sends this message before it ends, with this tag and on this communicator':

@@ -3,6 +3,7 @@ import { expect } from 'chai'
 import { zmpirun } from '../support/zmpirun.ts'
 
 const program = fileURLToPath(new URL('../../../test/files/programs/lines.ts', import.meta.url))
+const first = fileURLToPath(new URL('../../../test/files/programs/first-rank.ts', import.meta.url))
 const dying = fileURLToPath(new URL('../../../test/files/programs/dying.ts', import.meta.url))
 
 describe('lines of a file', function () {
@@ -12,6 +13,18 @@ describe('lines of a file', function () {
     it(`come once and whole, on ${size}${size === 2 ? '' : ' @more'}`, async () => {
       const { stdout, stderr, code } = await zmpirun(['-n', String(size), '--no-label', program], { timeout: 50_000 })
       expect([stderr, stdout, code]).to.deep.equal(['', 'read\n', 0])
+    })
+})
+
+describe('lines that only rank 0 reads', function () {
+  this.timeout(60_000)
+
+  for (const [way, advice] of [
+    ['alone', 'next: let every rank call lines(), or pass the communicator self'],
+    ['pool', 'next: the other ranks serve a pool and never call lines(): pass the communicator self'],
+  ] as const)
+    it(`end with a report that names the communicator self: ${way} @more`, async () => {
+      expect((await zmpirun(['-n', '2', first, way])).stderr).to.include(advice)
     })
 })
 

@@ -145,6 +145,37 @@ describe('arrays in files', () => {
       expect(readFileSync(path, 'utf8')).to.equal('old')
     })
 
+  it('reject on all ranks if each has a path of its own', async () => {
+    const calls = ranksOf(2).map((rank) => writeArray(`${path}.${rank.rank}`, new Int8Array(1), {}, rank))
+    for (const result of await Promise.allSettled(calls))
+      expect(String(result.status === 'rejected' && result.reason)).to.match(
+        /rank 0 writes .+0, and rank 1 .+1; .*self/,
+      )
+    expect(existsSync(`${path}.0`)).to.equal(false)
+  })
+
+  it('do not lose a shape that is given as an option', async () => {
+    const error = await writeArray(path, new Int8Array(6), { shape: [2, 3] } as never).catch(
+      (reason: unknown) => reason,
+    )
+    expect(String(error)).to.include('part(array, { shape })')
+  })
+
+  for (const size of [1, 3])
+    it(`are written in the order of the calls, with the options of that moment, on ${size}`, async () => {
+      const calls = ranksOf(size).flatMap((rank) => {
+        const start = [rank.rank]
+        const own = [1, 2, 3].map((value) => writeArray(path, Int8Array.of(value), { start }, rank))
+        start[0] = 9
+        return own
+      })
+      await Promise.all(calls)
+      const start = [0]
+      const read = readArray(path, { start })
+      start[0] = 1
+      expect((await read).array).to.deep.equal(new Int8Array(size).fill(3))
+    })
+
   /** What `numpy.save` writes, without NumPy. */
   const saved = (descr: string, shape: string, data: Uint8Array, order = 'False'): Buffer => {
     const text = `{'descr': ${descr}, 'fortran_order': ${order}, 'shape': ${shape}, }`.padEnd(117)

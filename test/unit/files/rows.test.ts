@@ -10,6 +10,17 @@ import { overMemory } from '../../support/networks.ts'
 
 const SIZES = [1, 2, 5]
 
+/** All lines, or the text of the error. */
+async function joined(all: AsyncIterable<string>): Promise<string> {
+  const found: string[] = []
+  try {
+    for await (const line of all) found.push(line)
+  } catch (error) {
+    return String(error)
+  }
+  return found.join()
+}
+
 describe('rows of a table', () => {
   const directory = mkdtempSync(join(tmpdir(), 'rows-'))
   const path = join(directory, 'table.csv')
@@ -173,12 +184,60 @@ describe('rows of a table', () => {
     expect(() => rows(path, rank as never)).to.throw(TypeError, 'rows(path, {}, communicator)')
     expect(() => rows(path, { seperator: ';' } as never)).to.throw(TypeError, 'did you mean separator')
     expect(() => rows(path, { separator: '::' })).to.throw(TypeError, 'separator is "::"')
+    expect(() => rows(path, { separator: 9 as never })).to.throw(TypeError, 'separator is 9')
+    expect(() => rows(path, {}, null as never)).to.throw(TypeError, 'communicator is null')
     expect(() => rows(path, { header: 0 })).to.throw(RangeError, 'header is 0')
     expect(() => lines(path, 'latin1' as never)).to.throw(TypeError, 'options is "latin1"')
     expect(() => lines(path, { encodin: 'latin1' } as never)).to.throw(TypeError, 'did you mean encoding')
     expect(() => rows(path, { columns: ['a', 'a'] })).to.throw(RangeError, 'columns')
     for (const encoding of ['utf-16', 'iso-2022-jp', 'klingon'])
       expect(() => lines(path, { encoding })).to.throw(RangeError, /encoding is .*TextDecoder/)
+  })
+
+  it('have the columns that the options had at the call', async () => {
+    const { found } = await read('1,2\n', (rank) => {
+      const columns = ['a', 'b']
+      const all = rows(path, { columns }, rank)
+      columns.reverse()
+      return all
+    })
+    expect(found).to.deep.equal([{ a: '1', b: '2' }])
+  })
+
+  /** Lets each of two ranks read a file of its own. Returns their lines, or their errors. */
+  function readOwn(...texts: readonly [string, string]): Promise<string[]> {
+    const own = (jobs[1]?.ranks ?? []).map((rank) => {
+      writeFileSync(`${path}.${rank.rank}`, texts[rank.rank] ?? '')
+      return joined(lines(`${path}.${rank.rank}`, rank))
+    })
+    return Promise.all(own)
+  }
+
+  it('may come from copies of a file, but not from a different file on each rank', async () => {
+    expect(await readOwn('a\nb\n', 'a\nb\n')).to.deep.equal(['a', 'b'])
+    for (const first of ['c\nd\n', 'a\n', ''])
+      for (const error of await readOwn(first, 'a\nb\n'))
+        expect(error).to.match(/\.1 is not the file that rank 0 reads, .+\.0; .*self/)
+  })
+
+  it('do not come from a file that has replaced the one of the call', async () => {
+    writeFileSync(path, 'old\nold\n')
+    const found = lines(path)
+    writeFileSync(path, 'a longer line\n')
+    expect(await joined(found)).to.include('is not the file that rank 0 has seen at the call')
+  })
+
+  if (process.platform === 'linux')
+    it('are not taken for none in a file without a size', async () => {
+      expect(await joined(lines('/proc/self/status'))).to.include('is no regular file')
+    })
+
+  it('name the call if another rank makes another one', async () => {
+    const job = await makeJob(2, overMemory({ delay: 0 }))
+    const [one, other] = job.ranks as readonly Communicator[] as [Communicator, Communicator]
+    const [error] = await Promise.all([joined(lines(path, one)), other.barrier().catch(() => {})])
+    await job.close()
+    expect(error).to.match(/rank 0: lines\(\).*rank 1: barrier\(\)/)
   })
 
   it('do not depend on the loops of other ranks, nor on what is appended later', async () => {
