@@ -56,7 +56,8 @@ function isFreed(error: unknown): boolean {
 }
 
 async function outcomeOf({ work, values }: CallBody): Promise<Item> {
-  const all = { ...tools, world, state }
+  // A script that has become a function may end with finalize(). Each call ends its communication by itself.
+  const all = { ...tools, world, state, finalize: async (): Promise<void> => {} }
   try {
     return packNamed({ result: await makeFunction(work)(all, ...values) })
   } catch (error) {

@@ -104,9 +104,11 @@ export function explainName(error: unknown, { file }: FunctionText, tools: objec
   if (message === undefined) return error
   const advice = Object.hasOwn(tools, name)
     ? `take it from the first argument, ({ ${name} }) => …, or pass it as a value`
-    : isBuiltin(name)
-      ? `write await import('node:${name}'), or pass it as a value`
-      : 'pass it as a value: run((tools, ' + name + ') => …, ' + name + ')'
+    : name === 'require'
+      ? 'load a module by await import(…)'
+      : isBuiltin(name)
+        ? `write await import('node:${name}'), or pass it as a value`
+        : 'pass it as a value: run((tools, ' + name + ') => …, ' + name + ')'
   error.message = `${message}: the ranks have only the text of the function; ${advice}`
   error.stack = String(error.stack).replace(message, error.message)
   return error

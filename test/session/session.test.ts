@@ -134,6 +134,13 @@ describe('a session', function () {
     )
   })
 
+  it('goes on after finalize(), and says what replaces require() @more', async () => {
+    ranks = await startSession(SETTINGS)
+    await ranks.run(({ finalize }) => finalize())
+    const error = await ranks.run(() => require('node:fs') as unknown).catch((reason: unknown) => reason)
+    expect(String(error)).to.match(/require is not defined: .*await import/)
+  })
+
   it('ends with a program that does not close it @more', async () => {
     const program = `
       const { startSession } = await import('zmpi/session')
