@@ -32,6 +32,8 @@ const SERVING = 'messages(source 0, tag 1) on world.duplicate'
 
 function remedyOfDeadlock(report: string): string {
   if (!report.includes(SERVING)) return 'compare both ends of each wait: rank, tag, communicator and order of the calls'
+  if (report.includes(' in resume()'))
+    return 'the other ranks serve a pool: let all ranks call resume() before, and pool(tasks, (remotes) => …) in each step'
   const [, call] = / in (lines|rows|writeArray)\(\)/.exec(report) ?? []
   return call === undefined
     ? 'if these ranks serve a pool, give pool() a function as second argument: then all ranks go on after it'

@@ -123,7 +123,9 @@ export class WriterThread {
   }
 
   #start(): Worker {
-    const worker = new Worker(ownFile(import.meta.url, '../resume/writer.js'))
+    // A thread inherits the options of Node. With --input-type, it could not start from a file.
+    const { href } = ownFile(import.meta.url, '../resume/writer.js')
+    const worker = new Worker(`import(${JSON.stringify(href)})`, { eval: true })
     worker.on('message', (answer: WriterAnswer) => {
       if (answer.lost !== undefined) return this.#onLost(answer.lost)
       this.#answers.shift()?.(answer)

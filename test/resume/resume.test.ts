@@ -1,3 +1,4 @@
+import { spawnSync } from 'node:child_process'
 import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -116,6 +117,24 @@ describe('a loop that goes on from saved state', () => {
       expect(stderr).to.include(message)
       expect(code).to.equal(1)
     })
+
+  it('runs a pool in each step, and says so if the loop is within the pool @more', async () => {
+    const head = `import { pool } from 'zmpi/pool'\nimport { resume } from 'zmpi/resume'\nconst twice = (n) => 2 * n\n`
+    const inSteps = `const { state, steps } = await resume(() => ({ sum: 0 }))
+      for await (const step of steps(4)) state.sum += await pool({ twice }, (remotes) => remotes.twice(step))
+      console.log('result', state.sum)`
+    writeFileSync(join(cwd, 'right.mjs'), head + inSteps)
+    expect(resultOf(await run('right.mjs'))).to.equal('result 12')
+    writeFileSync(join(cwd, 'wrong.mjs'), `${head}await pool({ twice }, () => resume(() => ({})))`)
+    expect((await run('wrong.mjs')).stderr).to.include('let all ranks call resume() before, and pool(')
+  })
+
+  it('works in a program that is text on the command line @more', () => {
+    const text = `const { steps } = await (await import(${JSON.stringify(import.meta.resolve('zmpi/resume'))})).resume(() => ({}))
+      for await (const step of steps(1)) console.log('step', step)`
+    const { stdout } = spawnSync(process.execPath, ['--input-type=module', '-e', text], { cwd, encoding: 'utf8' })
+    expect(stdout).to.equal('step 0\n')
+  })
 
   it('lets no second job use the directory @more', async () => {
     const first = new Run(['-n', '2', RESUMED, '10000', 'slow'], { cwd, timeout: 60_000 })
