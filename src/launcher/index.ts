@@ -7,7 +7,7 @@ import { MpiError, refuse } from '../errors.ts'
 import type { Statistics } from '../insight/statistics.ts'
 import { misspeltOption } from '../nearest.ts'
 import { refuseBundle } from '../package.ts'
-
+import { isWindows } from '../protocol/windows.ts'
 import type { RankResult } from './ending.ts'
 import { launchJob, listenToSignals, lockDirectory, type LaunchRequest, type Servers } from './launch-job.ts'
 import { thisMachine } from './machine.ts'
@@ -66,7 +66,8 @@ export interface LaunchResult {
  *
  * Resolves when nothing is left of the job, however its ranks ended. Rejects with a TypeError or RangeError for a
  * setting that is not legal, with an MpiError ERR_LAUNCH when the job cannot be started (no such program, host …), both
- * before anything is started, and with the signal's reason when `signal` ended it.
+ * before anything is started, and with the signal's reason when `signal` ended it. If the stream of `input` fails, the job is ended
+ * and the call rejects with ERR_LAUNCH.
  *
  * @example
  * const { exitCode, stdout } = await launch({ ranks: 4, program: 'ring.ts', timeout: 60 })
@@ -143,7 +144,7 @@ function rethrow(error: unknown): never {
 }
 
 async function run(settings: LaunchSettings, prepared: Prepared): Promise<LaunchEnd> {
-  const { signal, handleSignals = false, output = 'capture' } = settings
+  const { handleSignals = false, output = 'capture' } = settings
   const { options, servers } = prepared
   const captured: Record<'stdout' | 'stderr', Buffer[]> = { stdout: [], stderr: [] }
   const capture = (name: 'stdout' | 'stderr'): Writable =>
@@ -158,25 +159,26 @@ async function run(settings: LaunchSettings, prepared: Prepared): Promise<Launch
     output === 'inherit' ? processTargets() : { stdout: capture('stdout'), stderr: capture('stderr'), shared: false }
   const { input: given } = settings
   const input = given === undefined || given instanceof Readable ? given : new PassThrough().end(given)
-  const cleanUp: (() => void)[] = []
+  const ending = new AbortController()
+  const { signal } = ending
+  const cleanUp = [watchForEnd(settings.signal, input, (reason) => ending.abort(reason))]
   try {
-    const request = { ...prepared, environment: process.env, targets, input, isEmbedded: true }
+    // The ranks may start later. Only process.env itself finds PATH in any spelling on Windows.
+    const environment = isWindows ? process.env : { ...process.env }
+    const request = { ...prepared, environment, targets, input, isEmbedded: true }
     const insight = options.stats ? new (await import('./insight.ts')).Insight(request) : undefined
     const { exitCode, failure, ranks } = await launchJob(insight?.request ?? request, (job) => {
       if (handleSignals) cleanUp.push(listenToSignals(job, () => process.exit(130)))
-      signal?.throwIfAborted()
+      signal.throwIfAborted()
       let later: NodeJS.Immediate | undefined
       const abort = (): void => {
         if (job() === undefined) later = setImmediate(abort)
         else job()?.end()
       }
-      signal?.addEventListener('abort', abort)
-      cleanUp.push(() => {
-        clearImmediate(later)
-        signal?.removeEventListener('abort', abort)
-      })
+      signal.addEventListener('abort', abort)
+      cleanUp.push(() => clearImmediate(later))
     })
-    signal?.throwIfAborted()
+    signal.throwIfAborted()
     const text = (name: 'stdout' | 'stderr'): string => Buffer.concat(captured[name]).toString()
     const result = { exitCode, stdout: text('stdout'), stderr: text('stderr'), ranks }
     if (servers !== undefined) return { ...result, error: failure && jobError(failure) }
@@ -188,16 +190,35 @@ async function run(settings: LaunchSettings, prepared: Prepared): Promise<Launch
   }
 }
 
+/** Calls `end` when the signal is aborted, or the input fails: the ranks would take that for its end. Returns a function that stops this. */
+function watchForEnd(
+  signal: AbortSignal | undefined,
+  input: Readable | undefined,
+  end: (reason: unknown) => void,
+): () => void {
+  const onAbort = (): void => end(signal?.reason)
+  const onError = (cause: Error): void =>
+    end(new MpiError('ERR_LAUNCH', `the input of the job could not be read: ${cause.message}`, { cause }))
+  if (signal?.aborted === true) onAbort()
+  if (input?.errored) onError(input.errored)
+  signal?.addEventListener('abort', onAbort)
+  input?.on('error', onError)
+  return () => {
+    signal?.removeEventListener('abort', onAbort)
+    input?.off('error', onError)
+  }
+}
+
 /** Settings that are not given are as on an empty command line. */
 function toOptions(settings: LaunchSettings): LaunchOptions {
   const { program, outputDirectory } = settings
-  // The program may change its own directory while the job runs.
+  // The program may change its own directory and its settings while the job runs.
   const workingDirectory = resolve(settings.workingDirectory ?? '.')
   const application: Application = {
-    ranks: settings.ranks,
+    ranks: structuredClone(settings.ranks),
     program: isFileUrl(program) ? fileURLToPath(program) : String(program),
-    arguments: settings.arguments ?? [],
-    environment: settings.environment ?? {},
+    arguments: [...(settings.arguments ?? [])],
+    environment: { ...settings.environment },
     workingDirectory,
   }
   const defaults = readJobOptions(new OptionValues(), { environment: process.env, workingDirectory })
@@ -249,7 +270,7 @@ const KINDS: Readonly<Record<keyof LaunchSettings, SettingKind>> = {
   ],
   ranksPerHost: COUNT,
   gpusPerRank: COUNT,
-  environment: ['an object, as in { NAME: "value" }', (value) => typeof value === 'object'],
+  environment: ['an object, as in { NAME: "value" }', (value) => typeof value === 'object' && !(value instanceof Map)],
   workingDirectory: TEXT,
   input: [
     'a string, a Uint8Array or a Readable',

@@ -348,7 +348,8 @@ export class Job {
     this.#onStopped(rank, false)
     this.#request.log.info({ ...record.result() }, 'rank ended')
     const unsent = farewell?.type === 'exiting' ? farewell.queued : 0
-    if (record.isExpendable) return this.#onLost(record, end)
+    // A resumed loop needs all ranks, also those that serve a pool in one of its steps.
+    if (record.isExpendable && this.#looks?.needs(rank) !== true) return this.#onLost(record, end)
     this.#endExpendable()
     if (end.code !== 0) this.#failure.declare({ kind: 'process', rank, end })
     else if (unsent > 0) this.#failure.declare({ kind: 'unsent', rank, messages: unsent })

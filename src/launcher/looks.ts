@@ -105,6 +105,11 @@ export class Looks {
     return this.#phase !== 'over' && this.#ranks.some(isInside)
   }
 
+  /** Whether the rank has not left its loop yet. */
+  needs(rank: number): boolean {
+    return this.#ranks[rank]?.left === undefined
+  }
+
   /** The order for the agents when the job is over. undefined: it has no saved state. */
   release(hasEndedWell: boolean): (SavingOrder & { readonly kind: 'release' }) | undefined {
     const isDone = hasEndedWell && !this.#hasFailed && this.#ranks.every(({ left }) => left !== undefined)

@@ -5,7 +5,7 @@
 import { constants } from 'node:fs'
 import type { Readable, Writable } from 'node:stream'
 import { isatty } from 'node:tty'
-import { readOr } from '../errors.ts'
+import { readOr, refusal } from '../errors.ts'
 import { isSocket } from '../protocol/control.ts'
 import type { LaunchOptions } from './options.ts'
 import { readText, processStatusOf } from './processes.ts'
@@ -47,6 +47,7 @@ export class StdinForwarder {
     source.on('end', this.#end)
     source.on('error', this.#end)
     source.on('close', this.#end)
+    if (source.readableEnded || source.destroyed) this.#end()
     this.recheck()
   }
 
@@ -70,7 +71,9 @@ export class StdinForwarder {
     ;(this.#source as Readable & { unref?: () => void }).unref?.()
   }
 
-  readonly #pass = (chunk: Buffer): void => {
+  readonly #pass = (chunk: unknown): void => {
+    if (typeof chunk !== 'string' && !ArrayBuffer.isView(chunk))
+      return void this.#source.destroy(new TypeError(refusal('a chunk', chunk, 'text or bytes')))
     for (const target of this.#targets) if (!target.write(chunk)) this.#full.add(target)
     if (this.#full.size > 0) this.#source.pause()
   }

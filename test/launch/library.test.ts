@@ -1,3 +1,5 @@
+import { createReadStream } from 'node:fs'
+import { Readable } from 'node:stream'
 import { pathToFileURL } from 'node:url'
 import { expect } from 'chai'
 import { launch } from '../../src/launcher/index.ts'
@@ -63,6 +65,38 @@ describe('launch', () => {
     const url = pathToFileURL(program('sum.mjs'))
     for (const each of [url, url.href])
       expect((await launch({ ranks: 2, oversubscribe: true, program: each })).stdout).to.equal('[0] 1\n')
+  })
+
+  it('has the settings and the variables of the moment of its call @more', async () => {
+    const settings = { ranks: 1, restarts: 1, program: 'sh', arguments: ['-c', ''], environment: { GIVEN: '' } }
+    const jobs = ['a', 'b'].map((word) => {
+      settings.arguments[1] = `echo ${word} $GIVEN $INHERITED`
+      settings.environment.GIVEN = process.env['INHERITED'] = word
+      return launch(settings)
+    })
+    delete process.env['INHERITED']
+    expect((await Promise.all(jobs)).map(({ stdout }) => stdout)).to.deep.equal(['a a a\n', 'b b b\n'])
+  })
+
+  async function* breaking(): AsyncGenerator<string> {
+    yield 'half'
+    throw new Error('the connection broke')
+  }
+
+  for (const [name, input, cause] of [
+    ['breaks', () => Readable.from(breaking()), 'the connection broke'],
+    ['is a missing file', () => createReadStream(program('no such file')), 'ENOENT'],
+    ['has objects', () => Readable.from([{}]), 'a chunk is an Object; legal: text or bytes'],
+  ] as const)
+    it(`rejects if its input ${name}, which the ranks would take for the end @more`, async () => {
+      const error = await rejection(launch({ ranks: 1, restarts: 1, program: 'cat', input: input() }))
+      expect(error.code).to.equal('ERR_LAUNCH')
+      expect(error.message).to.include(cause)
+    })
+
+  it('ends the input at once if its stream is over @more', async () => {
+    const settings = { ranks: 1, program: 'cat', input: Readable.from(['once']) }
+    expect([(await launch(settings)).stdout, (await launch(settings)).stdout]).to.deep.equal(['once', ''])
   })
 
   it('runs several jobs at once', async () => {

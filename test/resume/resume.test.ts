@@ -118,15 +118,30 @@ describe('a loop that goes on from saved state', () => {
       expect(code).to.equal(1)
     })
 
-  it('runs a pool in each step, and says so if the loop is within the pool @more', async () => {
-    const head = `import { pool } from 'zmpi/pool'\nimport { resume } from 'zmpi/resume'\nconst twice = (n) => 2 * n\n`
-    const inSteps = `const { state, steps } = await resume(() => ({ sum: 0 }))
+  it('says what to do if the loop is within a pool @more', async () => {
+    const text = `import { pool } from 'zmpi/pool'
+      import { resume } from 'zmpi/resume'
+      await pool({ nothing() {} }, () => resume(() => ({})))`
+    writeFileSync(join(cwd, 'wrong.mjs'), text)
+    expect((await run('wrong.mjs')).stderr).to.include('let all ranks call resume() before, and pool(')
+  })
+
+  it('restarts after a rank was killed in a task of a pool @more', async () => {
+    const text = `import { existsSync, writeFileSync } from 'node:fs'
+      import { pool } from 'zmpi/pool'
+      import { resume } from 'zmpi/resume'
+      const twice = (n) => {
+        if (n < 2 || existsSync('killed')) return 2 * n
+        writeFileSync('killed', '')
+        process.kill(process.pid, 'SIGKILL')
+      }
+      const { state, steps } = await resume(() => ({ sum: 0 }))
       for await (const step of steps(4)) state.sum += await pool({ twice }, (remotes) => remotes.twice(step))
       console.log('result', state.sum)`
-    writeFileSync(join(cwd, 'right.mjs'), head + inSteps)
-    expect(resultOf(await run('right.mjs'))).to.equal('result 12')
-    writeFileSync(join(cwd, 'wrong.mjs'), `${head}await pool({ twice }, () => resume(() => ({})))`)
-    expect((await run('wrong.mjs')).stderr).to.include('let all ranks call resume() before, and pool(')
+    writeFileSync(join(cwd, 'pool.mjs'), text)
+    const result = await run('--restarts', '1', 'pool.mjs')
+    expect(result.stderr).to.include('restart 1 of 1')
+    expect(resultOf(result)).to.equal('result 12')
   })
 
   it('works in a program that is text on the command line @more', () => {
