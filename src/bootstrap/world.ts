@@ -66,6 +66,10 @@ export class DeferredSession implements Process {
     this.#facts.isServing = true
   }
 
+  get isServing(): boolean {
+    return this.#facts.isServing
+  }
+
   /** Before the first operation there is nobody to whom it could be said. */
   say(message: RankMessage, now: boolean): void {
     this.#session?.say(message, now)

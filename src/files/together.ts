@@ -1,6 +1,7 @@
 /** Calls that all ranks make together, with several collectives one after the other. */
+import { session } from '../bootstrap/world.ts'
 import { refusal } from '../errors.ts'
-import { hostName, MpiError, type Communicator } from '../index.ts'
+import { hostName, MpiError, world, type Communicator } from '../index.ts'
 import { checkSpelling } from '../nearest.ts'
 
 /**
@@ -14,6 +15,7 @@ export async function together<T>(
   work: (own: Communicator) => Promise<T>,
 ): Promise<T> {
   if (communicator.size === 1) return work(communicator)
+  if (session.isServing && communicator === world) warnOfTask(name)
   const named: { duplicate(call: { readonly reportedCall: string }): Promise<Communicator> } = communicator
   const own = await named.duplicate({ reportedCall: `${name}()` }).catch((error: Error) => {
     error.message = error.message.replace(/^duplicate(\(.*?\)| to rank \d+ \(tag \d+\))/, `${name}()`)
@@ -24,6 +26,15 @@ export async function together<T>(
   } finally {
     await own.free()
   }
+}
+
+let hasWarned = false
+
+/** No deadlock is reported in a started pool, and other calls of the task would each get a share of the file. */
+function warnOfTask(name: string): void {
+  const text = `${name}() in a task waits for all ranks of the pool, and has only this rank's share of the file; next: pass the communicator self as its last argument`
+  if (!hasWarned) process.stderr.write(`zmpi: warning: ${text}\n`)
+  hasWarned = true
 }
 
 type StepOutcome<T> = { readonly value: T } | { readonly error: unknown; readonly host: string }

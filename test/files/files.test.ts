@@ -1,4 +1,6 @@
+import { execFile } from 'node:child_process'
 import { fileURLToPath } from 'node:url'
+import { promisify } from 'node:util'
 import { expect } from 'chai'
 import { zmpirun } from '../support/zmpirun.ts'
 
@@ -26,6 +28,17 @@ describe('lines that only rank 0 reads', function () {
     it(`end with a report that names the communicator self: ${way} @more`, async () => {
       expect((await zmpirun(['-n', '2', first, way])).stderr).to.include(advice)
     })
+})
+
+describe('lines in a task of a started pool', function () {
+  this.timeout(60_000)
+
+  it('come with a warning, unless the task passes self @more', async () => {
+    const path = fileURLToPath(new URL('programs/started-pool.js', import.meta.url))
+    const run = (way: string) => promisify(execFile)(process.execPath, [path, way])
+    expect((await run('world')).stderr).to.include('lines() in a task waits for all ranks of the pool')
+    expect(await run('self')).to.deep.equal({ stdout: '2\n', stderr: '' })
+  })
 })
 
 describe('an array file', function () {
