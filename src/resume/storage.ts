@@ -1,4 +1,5 @@
 /** The part of this rank on disk: copies the state, and has a worker thread write it. */
+import { constants } from 'node:buffer'
 import { rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { Worker } from 'node:worker_threads'
@@ -62,6 +63,8 @@ export class Storage {
     if (!this.#writes) return Promise.resolve({ common, isChanged: false })
     const bytes = content.rest[1]
     try {
+      if (bytes > constants.MAX_LENGTH)
+        throw new RangeError(`its state has ${bytes} bytes; legal: 4 GiB under Node 20, so use more ranks or Node 22`)
       copy(new Uint8Array(this.#reserve(bytes)))
     } catch (error) {
       return Promise.resolve({ common, isChanged: true, problem: (error as Error).message })
@@ -93,7 +96,7 @@ export class Storage {
     if (bytes > size || size > 4 * bytes + ROOM) {
       // The old memory is free before there is new.
       this.#memory = new SharedArrayBuffer(0)
-      this.#memory = new SharedArrayBuffer(bytes + ROOM)
+      this.#memory = new SharedArrayBuffer(Math.min(bytes + ROOM, constants.MAX_LENGTH))
     }
     return this.#memory
   }

@@ -1,3 +1,4 @@
+import { constants } from 'node:buffer'
 import { mkdtempSync, rmSync, truncateSync, writeFileSync, readFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -5,6 +6,7 @@ import { fileURLToPath } from 'node:url'
 import { expect } from 'chai'
 import { describePart, encodeHead, readStatePart, DATA_CHECKSUM } from '../../../src/resume/files.ts'
 import { restoreState, takeSnapshot } from '../../../src/resume/snapshot.ts'
+import { Storage, WriterThread } from '../../../src/resume/storage.ts'
 import { crc32 } from 'node:zlib'
 
 const directory = mkdtempSync(join(tmpdir(), 'zmpi-parts-'))
@@ -106,6 +108,15 @@ describe('a state as a file', () => {
       /^state\.list\.next\.next… is nested more than 1000/,
     )
   })
+
+  // Later versions of Node have no such limit.
+  if (constants.MAX_LENGTH <= 2 ** 32)
+    it('names the limit of Node 20', async () => {
+      const rank = { run: '0000000a', rank: 0, parts: 1, program: ['heat.ts', 1] as const, arguments: [] }
+      const storage = new Storage({ ...rank, directory, rows: undefined, isLeader: true }, new WriterThread(() => {}))
+      const { problem } = await storage.save({ heat: new Float64Array(2 ** 29) }, 1, 0)
+      expect(problem).to.include('legal: 4 GiB under Node 20')
+    })
 
   it('is not read if a byte is missing or wrong', () => {
     const state = { heat: new Float64Array(100_000), name: 'rod' }
