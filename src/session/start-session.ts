@@ -38,12 +38,14 @@ export interface Session extends AsyncDisposable {
 export async function startSession(settings: SessionSettings = {}): Promise<Session> {
   if (typeof settings !== 'object' || settings === null)
     throw new TypeError(`settings is ${String(settings)}; legal: an object, as in { ranks: 4 }`)
+  // The program may change its settings after the call.
+  const given = { ...settings, environment: { ...settings.environment } }
   const { launchServers } = await import('../launcher/index.ts')
   const calls = new SessionCalls()
   const closing = new AbortController()
   const own = { program: fileURLToPath(new URL('../session/rank.js', import.meta.url)), arguments: [] }
   const over = launchServers(
-    { output: 'inherit', ...settings, ...own, signal: closing.signal },
+    { output: 'inherit', ...given, ...own, signal: closing.signal },
     { onRequest: (rank, content, answer) => calls.receive(rank, content as RankRequest, answer), onLost() {} },
   ).then(
     ({ error }) => calls.fail(error ?? new MpiError('ERR_RANK_EXITED', 'the ranks of the session have ended')),

@@ -70,9 +70,11 @@ export async function startPool<M>(module: URL | string, settings: PoolSettings 
   const { retries, copyArguments, concurrency = 1, queueLimit, tasksPerRank, memoryPerRank, ...launching } = settings
   const file = fileOf(module)
   watchModule(pathToFileURL(file).href)
+  // The program may change its settings after the call.
+  const job = jobSettings(file, withoutTimeout(launching))
   const { planPool } = await import('../launcher/index.ts')
-  const plan = planPool(jobSettings(file, withoutTimeout(launching)))
-  const pool = new RankPool(file, plan, { concurrency, tasksPerRank, memoryPerRank }, settings.output === 'capture')
+  const plan = planPool(job)
+  const pool = new RankPool(file, plan, { concurrency, tasksPerRank, memoryPerRank }, job.output === 'capture')
   const names = await pool.start()
   const tasks = createRemotes(names, pool.dealer, { retries, copyArguments, queueLimit }) as unknown as Remotes<M>
   return {

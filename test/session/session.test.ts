@@ -3,6 +3,7 @@ import { text } from 'node:stream/consumers'
 import { setTimeout as pause } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { expect } from 'chai'
+import { startPool } from 'zmpi/pool'
 import { startSession, type Session } from 'zmpi/session'
 
 const ROOT = fileURLToPath(new URL('../../../', import.meta.url))
@@ -132,6 +133,18 @@ describe('a session', function () {
     expect(String(error)).to.match(
       /some ranks have ended the function.*rank 1 waits in receive\(source 0, tag any\) at/,
     )
+  })
+
+  it('has the settings of the moment of its start, as a pool has @more', async () => {
+    const settings = { ...SETTINGS, ranks: 1, environment: { GPU: 'first' } }
+    const module = new URL('../tasks/programs/variables.js', import.meta.url)
+    const starts = [startSession(settings), startPool<{ read(name: string): string }>(module, settings)] as const
+    settings.environment.GPU = 'second'
+    const [session, pool] = await Promise.all(starts)
+    ranks = session
+    const found = [await pool.tasks.read('GPU'), ...(await ranks.run(() => process.env['GPU']))]
+    await pool.close()
+    expect(found).to.deep.equal(['first', 'first'])
   })
 
   it('goes on after finalize(), and says what replaces require() @more', async () => {
