@@ -79,7 +79,11 @@ export function readTogether<P, E>(
   // The loop gets the error.
   for (const promise of [look, prepared]) promise?.catch(() => {})
   async function* lists(): AsyncGenerator<readonly E[], void> {
-    const { bounds, parts } = await prepared
+    const { bounds, parts } = await prepared.catch((error: unknown) => {
+      // Its stack has no line of the program. This one has that of the loop.
+      if (error instanceof Error) Error.captureStackTrace(error)
+      throw error
+    })
     const file = await openAgain(path, bounds)
     try {
       yield* read(textFile(path, file, decoder, bounds), parts)

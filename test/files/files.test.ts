@@ -30,6 +30,13 @@ describe('lines that only rank 0 reads', function () {
     })
 })
 
+describe('a file that cannot be read', () => {
+  it('ends the job with the line of the loop @more', async () => {
+    const path = fileURLToPath(new URL('../../../test/files/programs/no-header.ts', import.meta.url))
+    expect((await zmpirun(['-n', '2', path])).stderr).to.match(/next: see \S+no-header\.ts:4/)
+  })
+})
+
 describe('lines in a task of a started pool', function () {
   this.timeout(60_000)
 
