@@ -8,7 +8,7 @@
  *   24   uint32     CRC-32 of the description
  *   28   uint32     CRC-32 of the data
  *   32              the description: JSON in UTF-8, with spaces up to a multiple of 8 bytes
- *                   the data: the arrays, each from a multiple of 8 bytes on, and then all else, by v8.serialize
+ *                   the data: the arrays, each from a multiple of 8 bytes on, and then all else, by v8.Serializer
  *
  * Numbers are little-endian.
  */

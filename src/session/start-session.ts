@@ -39,7 +39,8 @@ export async function startSession(settings: SessionSettings = {}): Promise<Sess
   if (typeof settings !== 'object' || settings === null)
     throw new TypeError(`settings is ${String(settings)}; legal: an object, as in { ranks: 4 }`)
   // The program may change its settings after the call.
-  const given = { ...settings, environment: { ...settings.environment } }
+  const { environment = {} } = settings
+  const given = { ...settings, environment: typeof environment === 'object' ? { ...environment } : environment }
   const { launchServers } = await import('../launcher/index.ts')
   const calls = new SessionCalls()
   const closing = new AbortController()

@@ -158,6 +158,16 @@ describe('a state as a file', () => {
     })
   })
 
+  // The same holds for this file, which has a second value.
+  it('with what V8 leaves out is read by every later version', () => {
+    const content = readStatePart(
+      fileURLToPath(new URL('../../../../test/resume/format-1/amended.part', import.meta.url)),
+    )
+    const state = (content && restoreState(content)) as { counts: object; error: Error }
+    expect([Object.getPrototypeOf(state.counts), { ...state.counts }]).to.deep.equal([null, { the: 2 }])
+    expect(state.error).to.include({ message: 'gone', code: 'ENOENT' })
+  })
+
   for (const [name, state, message] of [
     ['a function', { on: () => {} }, /^state\.on is a function, which cannot be saved/],
     ['an instance of a class', { list: [new (class Rod extends Map {})()] }, /^state\.list\[0\] is an instance of Rod/],
