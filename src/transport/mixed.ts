@@ -43,7 +43,8 @@ export function openMixed(options: MixedOptions, native?: Native | string): Mixe
     {
       ...rest,
       divert: (peer, packets, reason) => {
-        say(`rank ${peer} is not reached through shared memory: ${reason}`)
+        // The launcher reports a rank that has died.
+        if (reason !== undefined) say(`rank ${peer} is not reached through shared memory: ${reason}`)
         mixed?.divert(peer, packets)
       },
       elsewhere: () => mixed?.open(),

@@ -37,6 +37,7 @@ const COLLECTIVES = [
 const PHASES: readonly Phase[] = [
   { moment: 'before connecting', transports: BOTH, ranks: 2, ways: WAYS },
   { moment: 'before the other connects', transports: BOTH, ranks: 2, ways: WAYS.slice(1, 3) },
+  { moment: 'just before the other connects', transports: ['shm'], ranks: 2, ways: WAYS.slice(2, 3) },
   { moment: 'during wire-up', transports: BOTH, ranks: 2, ways: WAYS },
   { moment: 'in eager transfer, as sender', transports: BOTH, ranks: 2, ways: WAYS },
   { moment: 'in eager transfer, as receiver', transports: BOTH, ranks: 2, ways: WAYS },
@@ -80,7 +81,7 @@ describe('a rank that dies @more', function () {
           const result = await run
           expect(result.stderr).to.match(new RegExp(`^zmpirun: rank 1 on \\S+ \\(pid \\d+\\) ${told}\n`))
           expect(result.stderr.match(/zmpirun:/g)).to.have.length(1)
-          expect(result.stderr).to.include('next: ')
+          expect(result.stderr).to.include('next: ').and.not.include('not reached through shared memory')
           expect(result.code).to.equal(code)
           for (const rank of [0, 2].slice(0, ranks - 1))
             expect(result.stdout).to.match(new RegExp(`\\[${rank}\\] ended by (ERR_RANK_FAILED|ERR_RANK_EXITED)\n`))

@@ -5,6 +5,7 @@
  * Two ranks tell each other what they have done by flags in the segment, see `Contact`.
  */
 import * as fs from 'node:fs'
+import { readOr } from '../../errors.ts'
 import type { Body } from '../../wire/body.ts'
 import { Header, bodyBytes, isPieceGone } from '../../wire/header.ts'
 import { queued, type FastPath, type Packet, type QueuedPacket, type Receiver } from '../transport.ts'
@@ -200,6 +201,13 @@ export class LocalPeer implements FastPath {
     }
   }
 
+  /** It was present, and its process has no memory any more. Unlike `isAlive`, this also sees a process that nobody has collected yet. */
+  get seemsDead(): boolean {
+    const { states } = this.#segment
+    if (states.presence(this.index) !== Presence.attached) return false
+    return readOr('0', () => fs.readFileSync(`/proc/${states.facts(this.index).pid}/statm`, 'latin1')).startsWith('0')
+  }
+
   /** Its process, if this one may read its memory. */
   get readablePid(): number | undefined {
     if (this.#readable === undefined) {
@@ -257,9 +265,9 @@ export interface LocalPeersOptions {
   readonly receiver: Receiver
   /**
    * Called if a neighbour cannot be reached through shared memory, with the packets that were sent so far. Later packets must go through
-   * another transport too. Without `divert`, the neighbour is lost.
+   * another transport too. Without `divert`, the neighbour is lost. There is no `reason` if its process seems to have died.
    */
-  readonly divert?: (peer: number, packets: readonly QueuedPacket[], reason: string) => void
+  readonly divert?: (peer: number, packets: readonly QueuedPacket[], reason: string | undefined) => void
   /** Called if a neighbour sends through another transport, which must be open here too. May be called again. */
   readonly elsewhere?: () => void
 }
@@ -389,7 +397,7 @@ export class LocalPeers {
       neighbour.connect()
     } catch (error) {
       if (divert === undefined) this.lose(neighbour, error)
-      else divert(neighbour.rank, neighbour.divert(), textOf(error))
+      else divert(neighbour.rank, neighbour.divert(), neighbour.seemsDead ? undefined : textOf(error))
     }
   }
 

@@ -1,6 +1,6 @@
 // Rank 1 dies in the moment and in the way that the arguments say; the others say what becomes of what they wait for.
 // They are deaf to SIGTERM, so that each of them ends only because its operations do.
-import { existsSync, readFileSync, writeFileSync } from 'node:fs'
+import { existsSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
 import { setTimeout as pause } from 'node:timers/promises'
 import { finalize, Op, world } from 'zmpi'
 
@@ -72,6 +72,17 @@ const moments = {
     const pid = Number(readFileSync(file('dead')))
     while (existsSync(`/proc/${pid}/fd/0`)) await pause(5)
     await world.send('hello', 1, { synchronous: true })
+  },
+  // The others have not heard of the death when they look for the victim in shared memory.
+  'just before the other connects': async () => {
+    world.iprobe()
+    if (isVictim) {
+      writeFileSync(file('new'), String(process.pid))
+      renameSync(file('new'), file('pid'))
+      die()
+    }
+    while (!existsSync(file('pid')) || existsSync(`/proc/${readFileSync(file('pid'), 'utf8')}`));
+    await world.send('too late', 1, { synchronous: true })
   },
   'during wire-up': async () => {
     if (isVictim) {
