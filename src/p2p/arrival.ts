@@ -3,7 +3,7 @@ import type { Body } from '../wire/body.ts'
 import { FLAG_SYNCHRONOUS, type Header } from '../wire/header.ts'
 import { Parts } from '../wire/parts.ts'
 import { Code, allocate, isRaw, take } from '../wire/payload.ts'
-import { bytesOf, type Envelope, type TypedArray } from '../wire/types.ts'
+import { byteLengthOf, bytesOf, type Envelope, type TypedArray } from '../wire/types.ts'
 import { accepts, type PostedReceive } from './receive.ts'
 
 const PAGE = 4096
@@ -135,7 +135,7 @@ export class Transfer {
     } else {
       const memory = this.memory()
       // There may be none any more: what the target was may have been transferred to a thread.
-      if (memory.length > 0) memory.set(piece, offset)
+      if (byteLengthOf(memory) > 0) memory.set(piece, offset)
     }
     return undefined
   }

@@ -9,6 +9,7 @@
 import type { Body } from '../../src/wire/body.ts'
 import { Header, HEADER_WORDS, bodyBytes, isPieceGone, readHeader, writeHeader } from '../../src/wire/header.ts'
 import type { PacketLimits, Receiver, Transport } from '../../src/transport/transport.ts'
+import { byteLengthOf } from '../../src/wire/types.ts'
 
 const POISON = 0xa5
 /** From here on both sides copy. */
@@ -134,7 +135,7 @@ export class MemoryNetwork {
   exposed(address: number): Uint8Array | undefined {
     const bytes = this.#exposed.get(Math.floor(address / SPACING))
     // The program may have transferred it.
-    return bytes === undefined || bytes.length === 0 ? undefined : bytes.subarray(address % SPACING)
+    return bytes === undefined || byteLengthOf(bytes) === 0 ? undefined : bytes.subarray(address % SPACING)
   }
 }
 
