@@ -56,5 +56,5 @@ export function shareInProcess<State>(name: string, create: () => State): State 
 
 /** The directory of the installation to which the caller's file belongs; `from` is its `import.meta.url`. */
 export function installationOf(from: string): string {
-  return fileURLToPath(new URL('../../..', from))
+  return fileURLToPath(ownFile(from, '../../..'))
 }

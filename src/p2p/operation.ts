@@ -2,6 +2,7 @@
 import { readFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
 import { MpiError, type MpiErrorCode, type MpiErrorFacts } from '../errors.ts'
+import { ownFile } from '../package.ts'
 import { setTimeout } from '../transport/transport.ts'
 import { ANY_SOURCE, ANY_TAG, type Envelope } from '../wire/types.ts'
 
@@ -55,7 +56,7 @@ export interface CallSite {
 }
 
 /** Where this library's files are: the compiled files, and the sources that source maps name. */
-const OWN_FILES: readonly string[] = [new URL('..', import.meta.url).href].flatMap((own) => {
+const OWN_FILES: readonly string[] = [ownFile(import.meta.url, '..').href].flatMap((own) => {
   const urls = [own, own.replace(/dist\/(lib|src)\/$/, 'src/')]
   return [...urls, ...urls.map((url) => fileURLToPath(url))]
 })

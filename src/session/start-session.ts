@@ -5,6 +5,7 @@
 import { fileURLToPath } from 'node:url'
 import { MpiError } from '../errors.ts'
 import type { LaunchSettings } from '../launcher/index.ts'
+import { ownFile } from '../package.ts'
 import { SessionCalls, type RankRequest } from './calls.ts'
 
 /** All that `zmpi` exports, and an object that the rank keeps from one call to the next. */
@@ -44,7 +45,7 @@ export async function startSession(settings: SessionSettings = {}): Promise<Sess
   const { launchServers } = await import('../launcher/index.ts')
   const calls = new SessionCalls()
   const closing = new AbortController()
-  const own = { program: fileURLToPath(new URL('../session/rank.js', import.meta.url)), arguments: [] }
+  const own = { program: fileURLToPath(ownFile(import.meta.url, '../session/rank.js')), arguments: [] }
   const over = launchServers(
     { output: 'inherit', ...given, ...own, signal: closing.signal },
     { onRequest: (rank, content, answer) => calls.receive(rank, content as RankRequest, answer), onLost() {} },

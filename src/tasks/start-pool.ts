@@ -9,7 +9,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { MpiError, tryWrite } from '../errors.ts'
 import type { LaunchSettings, PoolJobs } from '../launcher/index.ts'
 import { watchModule } from '../node-internals.ts'
-import { version } from '../package.ts'
+import { ownFile, version } from '../package.ts'
 import type { FileOffer } from '../transport/shared-memory/memory-file.ts'
 import { LONGEST_DELAY } from '../transport/timers.ts'
 import { CallQueue } from './call-queue.ts'
@@ -97,7 +97,10 @@ function fileOf(module: unknown): string {
     throw new TypeError(`module is ${String(module)}; legal: the URL or the path of a module that exports the tasks`)
   const file = String(module).startsWith('file:') ? fileURLToPath(module) : path.resolve(String(module))
   if (statSync(file, { throwIfNoEntry: false })?.isFile() === true) return file
-  const advice = `if it is beside this program, write new URL('./${path.basename(file)}', import.meta.url)`
+  const advice =
+    module instanceof URL
+      ? 'if a bundler has moved it or this program, give its path from the working directory'
+      : `if it is beside this program, write new URL('./${path.basename(file)}', import.meta.url)`
   throw new Error(`module ${String(module)} not found: there is no file ${file}; ${advice}`)
 }
 
@@ -117,7 +120,7 @@ function withoutTimeout(settings: object): Partial<LaunchSettings> {
 
 function jobSettings(file: string, settings: Partial<LaunchSettings>): LaunchSettings {
   const { environment, hosts, hostfile } = settings
-  const program = fileURLToPath(new URL('../tasks/worker.js', import.meta.url))
+  const program = fileURLToPath(ownFile(import.meta.url, '../tasks/worker.js'))
   // Each pool would start the next one.
   if (process.argv[1] === program)
     throw new Error(`${file} starts a pool within a pool; give the tasks a module of their own, which starts nothing`)

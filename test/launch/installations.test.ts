@@ -1,8 +1,9 @@
 import { spawnSync } from 'node:child_process'
 import { cpSync, mkdirSync, mkdtempSync, readFileSync, readdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
-import { join } from 'node:path'
+import { join, relative } from 'node:path'
 import { fileURLToPath } from 'node:url'
+import { nodeFileTrace } from '@vercel/nft'
 import { expect } from 'chai'
 import { build } from 'rolldown'
 import { program, zmpirun } from '../support/zmpirun.ts'
@@ -95,6 +96,7 @@ describe('zmpi', () => {
     ['one-process', 'es'],
     ['launches', 'es'],
     ['launches', 'cjs'],
+    ['deployed', 'cjs'],
   ] as const)
     it(`says that it stays outside a bundle (${name}, ${format}) @more`, async () => {
       const bundle = format === 'es' ? 'bundle.mjs' : 'bundle.cjs'
@@ -102,12 +104,23 @@ describe('zmpi', () => {
         input: program(`${name}.mjs`),
         platform: 'node',
         external: [/^(?!zmpi(?:$|\/))[^./]/],
+        // As esbuild does.
+        transform: { define: format === 'cjs' ? { 'import.meta.url': 'undefined' } : {} },
         output: { dir: directory, entryFileNames: bundle, format },
         logLevel: 'silent',
       })
-      const { stdout } = await zmpirun(['--no-label', '-n', '1', join(directory, bundle)])
-      expect(stdout).to.include('ERR_LAUNCH zmpi does not work inside a bundle').and.to.include('--external:zmpi')
+      const { stdout, stderr } = await zmpirun(['--no-label', '-n', '1', join(directory, bundle)])
+      expect(stdout + stderr).to.match(/ERR_LAUNCH\W+zmpi does not work inside a bundle.*--external:zmpi/)
     })
+
+  it('works with only the files that Next.js and Vercel deploy @more', async () => {
+    const { fileList } = await nodeFileTrace([program('deployed.mjs')], { base: ROOT })
+    for (const file of fileList) cpSync(join(ROOT, file), join(directory, file))
+    writeFileSync(join(directory, 'work.mts'), 'export enum Kind { a }\nexport const same = <T>(value: T): T => value')
+    const options = { cwd: directory, env: { ...process.env, XDG_CACHE_HOME: directory }, encoding: 'utf8' } as const
+    const { stdout, stderr } = spawnSync(process.execPath, [relative(ROOT, program('deployed.mjs'))], options)
+    expect(stdout, stderr).to.equal('Set(1) { 7 }\n[ 2, 2 ]\n[ 2, 2 ]\n')
+  })
 
   it('names the Nodes on which zmpirun runs, on one that is too old @more', () => {
     const older = ['--import', 'data:text/javascript,delete process.getBuiltinModule']

@@ -42,6 +42,7 @@ if (how === 'mistakes') {
   await rejects(wrong, {
     message: /^module \.\/wrok\.ts not found: there is no file \/.*\/wrok\.ts; .*import\.meta\.url/,
   })
+  await rejects(startPool(new URL('wrok.js', module)), /wrok\.js; if a bundler has moved it/)
   await rejects(startPool(new URL('no-tasks.cjs', module), { ranks: 1 }), /no-tasks\.cjs exports no function/)
   const common = await startPool<{ double(n: number): number }>(new URL('common.cjs', module), { ranks: 1 })
   equal(await common.tasks.double(2), 4)
