@@ -2,9 +2,11 @@
  * The launcher's side of `--stats`, `--trace` and `--watch`: collects what the ranks record, and makes of it a table,
  * a file or a view of the running job. Loaded only when one of them is asked for.
  */
-import { appendFileSync, readFileSync, writeFileSync } from 'node:fs'
+import { accessSync, appendFileSync, constants, existsSync, readFileSync, writeFileSync } from 'node:fs'
+import { dirname } from 'node:path'
 import { Writable } from 'node:stream'
 import { gzipSync } from 'node:zlib'
+import { makeDirectory } from '../directories.ts'
 import type { Batch } from '../insight/record.ts'
 import { computeStatistics, formatTime, renderStatistics, type Statistics } from '../insight/statistics.ts'
 import { joinRecordings, Recording, type TimedCall, type Timeline } from '../insight/timeline.ts'
@@ -25,6 +27,7 @@ export class Insight {
   readonly #watch: LiveFigures | undefined
 
   constructor(request: LaunchRequest) {
+    if (request.options.trace !== undefined) prepareTrace(request.options.trace, request.targets.stderr)
     this.#recordings = createRecordings(request.plan)
     const limit = String(Math.max(FEWEST, Math.floor(CALLS / this.#recordings.length)))
     const applications = request.options.applications.map((application) => ({
@@ -72,6 +75,18 @@ export class Insight {
 
   #timeline(): Timeline {
     return joinRecordings(this.#recordings.filter(({ started }) => started > 0))
+  }
+}
+
+/** Makes the directory of the trace. If the file cannot be written, the user learns that now, not after a job of hours. */
+function prepareTrace(path: string, stderr: Writable): void {
+  try {
+    makeDirectory(dirname(path))
+    // With the slash, a file is not taken for a directory.
+    accessSync(existsSync(path) ? path : `${dirname(path)}/`, constants.W_OK)
+  } catch (error) {
+    const { code } = error as NodeJS.ErrnoException
+    stderr.write(`zmpirun: warning: --trace ${path} cannot be written (${code}); name a place where you can write\n`)
   }
 }
 

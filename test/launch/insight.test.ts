@@ -56,6 +56,14 @@ describe('--stats and --trace', () => {
     expect(readFileSync(join(directory, 'trace.html'), 'utf8')).to.contain('late-rank.ts')
   })
 
+  it('make the directory of the trace, and warn before the job if they cannot write there @more', async () => {
+    const file = join(directory, 'new/trace.json')
+    expect((await zmpirun(['-n', '1', '--trace', file, 'true'])).stderr).to.equal(`zmpirun: the trace is in ${file}\n`)
+    const below = join(file, 'trace.json')
+    const { stderr } = await zmpirun(['-n', '1', '--trace', below, 'sh', '-c', 'echo begins >&2'])
+    expect(stderr).to.match(/^zmpirun: warning: --trace \S+ cannot be written \(ENOTDIR\); name a place .*\nbegins\n/)
+  })
+
   it('show on the page who sends to whom, by exchanges on a subgrid and by sendReceive', async () => {
     const file = join(directory, 'traffic.html')
     const script = `import { world } from 'zmpi'
