@@ -153,9 +153,11 @@ class ResumedLoop {
 
   async #find(): Promise<object | undefined> {
     const { directory: named, rows } = this.#options
-    const words = process.argv.slice(2)
-    const own = resolvePath(stateName(process.argv[1] ?? 'node', words))
-    const all = await fromAllRanks(() => ({ named, own, run: randomBytes(4).toString('hex') }))
+    const [, path = '', ...words] = process.argv
+    const own = resolvePath(stateName(path || 'node', words))
+    const program = [basename(path), readOr(0, () => crc32(readFileSync(path)))] as const
+    const command: Command = { program, arguments: words }
+    const all = await fromAllRanks(() => ({ named, own, command, run: randomBytes(4).toString('hex') }))
     const other = all.findIndex((rank) => rank.named !== all[0]?.named)
     if (other !== -1)
       throw new HopelessError(
@@ -166,16 +168,14 @@ class ResumedLoop {
     const hosts = session.hosts ?? all.map(() => 0)
     const isLeader = hosts.indexOf(hosts[world.rank] ?? 0) === world.rank
     const parts = rows !== undefined && Object.keys(rows).length === 0 ? 1 : world.size
-    const [, path = ''] = process.argv
-    const program = [basename(path), readOr(0, () => crc32(readFileSync(path)))] as const
-    const part = { run, rank: world.rank, parts, program, arguments: words }
-    const options = { ...part, directory, rows, isLeader }
+    const options = { ...command, run, rank: world.rank, parts, directory, rows, isLeader }
     // The agent may have to wait until the lock of another job expires.
     const ready = isLeader ? await this.#session.during(this.#ask({ kind: 'resume', directory })) : undefined
     const { version, content } = await findOrigin({
       ...options,
       ready: ready?.kind === 'ready' ? ready : undefined,
       hosts,
+      commands: all.map((rank) => rank.command),
       print: (text) => world.rank === 0 && this.#report({ kind: 'print', text }),
     })
     this.#version = version
@@ -335,11 +335,15 @@ const SEARCH_PAUSE = 500
 /** Most missing files that an error names. */
 const MOST_NAMED = 8
 
+type Command = Pick<Description, 'program' | 'arguments'>
+
 interface Search extends StorageOptions {
   /** The answer of zmpirun about the directory, to the first rank of each host. Undefined for other ranks. */
   readonly ready: (SavingOrder & { readonly kind: 'ready' }) | undefined
   /** A number for the host of each rank. */
   readonly hosts: readonly number[]
+  /** Of each rank. */
+  readonly commands: readonly Command[]
   readonly print: (text: string) => void
 }
 
@@ -420,7 +424,7 @@ async function findOrigin(
     const broken = (await fromAllRanks(() => chosen.flatMap(read))).flat()
     for (const name of broken) damaged.add(name)
     if (broken.length === 0) {
-      tellOrigin(search, chosen[0] as Description, names)
+      tellOrigin(search, chosen, names)
       const byPart = chosen.map((part) => readers.get(partName(part)) ?? 0)
       return { version, content: await deal(own, chosen, byPart, rows) }
     }
@@ -473,13 +477,26 @@ function removalOf(directory: string, names: readonly string[]): string {
 }
 
 /** Says what the job goes on from, and warns if that may not be meant. */
-function tellOrigin(search: Search, { step, program, arguments: words }: Description, names: readonly string[]): void {
-  const { directory, print } = search
+function tellOrigin(
+  { directory, commands, print }: Search,
+  parts: readonly Description[],
+  names: readonly string[],
+): void {
+  const { step } = parts[0] as Description
   print(`goes on from step ${step}; the state is in ${directory}; to start anew: ${removalOf(directory, names)}`)
-  if (program.join(' ') !== search.program.join(' '))
-    print(`warning: ${search.program[0]} is not the program that has saved this state, or has changed since`)
-  if (words.join('\0') !== search.arguments.join('\0'))
-    print(`warning: the arguments of the program were others: ${words.join(' ') || 'none'}`)
+  // The ranks may run several programs. Another number of ranks goes on from the part of rank 0.
+  const warnings = parts.slice(0, parts.length === commands.length ? Infinity : 1).flatMap((saved, rank) => {
+    const { program, arguments: words } = commands[rank] as Command
+    return [
+      program.join(' ') === saved.program.join(' ')
+        ? []
+        : `${program[0]} is not the program that has saved this state, or has changed since`,
+      words.join('\0') === saved.arguments.join('\0')
+        ? []
+        : `the arguments of the program were others: ${saved.arguments.join(' ') || 'none'}`,
+    ].flat()
+  })
+  for (const warning of new Set(warnings)) print(`warning: ${warning}`)
 }
 
 /** Elements of an array that all ranks divide, from `start` on in the part of their new rank. */

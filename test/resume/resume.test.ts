@@ -43,6 +43,25 @@ describe('a loop that goes on from saved state', () => {
     expect(third.stdout).to.include('step 0\n')
   })
 
+  it('warns if any rank goes on from the state of another program, or of other arguments @more', async () => {
+    const text = `import { resume } from 'zmpi/resume'
+      const { state, steps } = await resume(() => ({ count: 0 }))
+      const { count } = state
+      for await (const step of steps(Infinity))
+        if (state.count++ === count && process.env.ZMPI_RANK === '0') process.kill(process.pid, 'SIGTERM')`
+    for (const name of ['first.mjs', 'second.mjs']) writeFileSync(join(cwd, name), text)
+    const warningsOf = async (...second: string[]): Promise<string[]> => {
+      const { stderr } = await zmpirun(['--oversubscribe', '-n', '1', 'first.mjs', ':', '-n', '2', ...second], { cwd })
+      expect(stderr).to.include('the state is saved')
+      return stderr.match(/(?<=warning: ).*/g) ?? []
+    }
+    for (let runs = 0; runs < 2; runs++) expect(await warningsOf('second.mjs', 'a')).to.deep.equal([])
+    expect(await warningsOf('first.mjs', 'b')).to.deep.equal([
+      'first.mjs is not the program that has saved this state, or has changed since',
+      'the arguments of the program were others: a',
+    ])
+  })
+
   /** Starts a job that may restart once, and kills a rank. */
   async function killed(count: number, options: readonly string[] = [], within: readonly string[] = []): Promise<Run> {
     const words = ['-n', '2', '--restarts', '1', ...options, RESUMED, String(count), 'slow']
