@@ -17,7 +17,7 @@ export const version: string = '0.1.0'
  *
  * @param from `import.meta.url` of the caller
  * @param path relative to the caller
- * @throws MpiError `ERR_LAUNCH` if the file is missing
+ * @throws MpiError `ERR_LAUNCH` if the file is missing, or if this runtime cannot load it
  */
 export function loadLate(from: string, path: string): unknown {
   try {
@@ -25,8 +25,21 @@ export function loadLate(from: string, path: string): unknown {
     return createRequire(new URL('node_modules/zmpi.js', from))(`../${path}`)
   } catch (error) {
     refuseBundle(from, path, error)
-    throw error
+    refuseOtherRuntime()
+    if (process.features.require_module) throw error
+    throw new MpiError(
+      'ERR_LAUNCH',
+      'zmpi needs require() of ES modules, which this Node has turned off: set NODE_OPTIONS=--experimental-require-module, ' +
+        'and leave out --no-experimental-require-module',
+      { cause: error },
+    )
   }
+}
+
+/** @throws MpiError `ERR_LAUNCH` under Bun and Deno, which can neither load all of zmpi nor be its ranks */
+export function refuseOtherRuntime(): void {
+  const name = ['Bun', 'Deno'].find((runtime) => runtime.toLowerCase() in process.versions)
+  if (name !== undefined) throw new MpiError('ERR_LAUNCH', `${name} cannot run zmpi: let Node run this program`)
 }
 
 /** The URL of a file of zmpi. `from` is `import.meta.url` of the caller, which is undefined in a bundle that is a CommonJS module. */

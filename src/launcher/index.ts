@@ -6,7 +6,7 @@ import { fileURLToPath } from 'node:url'
 import { MpiError, refuse } from '../errors.ts'
 import type { Statistics } from '../insight/statistics.ts'
 import { misspeltOption } from '../nearest.ts'
-import { refuseBundle } from '../package.ts'
+import { refuseBundle, refuseOtherRuntime } from '../package.ts'
 import { isWindows } from '../protocol/windows.ts'
 import type { RankResult } from './ending.ts'
 import { launchJob, listenToSignals, lockDirectory, type LaunchRequest, type Servers } from './launch-job.ts'
@@ -123,6 +123,7 @@ type Prepared = Pick<LaunchRequest, 'options' | 'plan' | 'servers' | 'hasLock'>
 function prepare(settings: LaunchSettings): Prepared {
   check(settings)
   refuseBundle(import.meta.url, '../bootstrap/preload.js')
+  refuseOtherRuntime()
   settings.signal?.throwIfAborted()
   return withLaunchError(() => {
     const options = toOptions(settings)

@@ -1,7 +1,7 @@
 /** The command `zmpirun`: the one place that ends the process. */
 import { isatty } from 'node:tty'
 import { MpiError } from '../errors.ts'
-import { version } from '../package.ts'
+import { refuseOtherRuntime, version } from '../package.ts'
 import { isWindows } from '../protocol/windows.ts'
 import { launchJob, listenToSignals } from './launch-job.ts'
 import { thisMachine } from './machine.ts'
@@ -45,6 +45,7 @@ async function run(argv: readonly string[]): Promise<number> {
   let isTextLost = false
   process.stderr.on('error', () => (isTextLost = true))
   for (const note of command.notes) process.stderr.write(`zmpirun: note: ${note}\n`)
+  refuseOtherRuntime()
   const { options } = command
   const machine = thisMachine()
   const plan = planJob(options, machine, environment)

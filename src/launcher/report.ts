@@ -367,7 +367,7 @@ const REMEDIES: Readonly<
   'the package $1 is TypeScript, which Node does not run there: npm install tsx, then zmpirun -n 2 node --import tsx program.ts':
     /(?:Stripping types is currently unsupported|ERR_UNKNOWN_FILE_EXTENSION)[^]*\/node_modules\/((?:@[^/]+\/)?[^/"]+)/,
   'Deno cannot run zmpi: let Node run the program, as zmpirun does with scripts: zmpirun -n 2 program.ts':
-    /error: Uncaught[^]*\/bootstrap\/world\.ts:\d/,
+    /MpiError: Deno cannot run zmpi/,
   'TypeScript that zmpirun has not seen': [
     /ERR_UNKNOWN_FILE_EXTENSION.*"\.[cm]?ts"|ERR_UNSUPPORTED_TYPESCRIPT_SYNTAX|\.ts:\d+\n[^]*SyntaxError: (?:Unexpected token 'export'|Cannot use import statement)/,
     withoutLoader,

@@ -208,10 +208,11 @@ function kindOf(operation: string, peer: number, tag: number): number {
 /** Captures the present stack. Costs two microseconds: not for the path of a message that does not wait. */
 export function captureCallSite(): CallSite {
   const limit = Error.stackTraceLimit
-  Error.stackTraceLimit = FRAMES
+  // The program may have frozen Error.
+  Reflect.set(Error, 'stackTraceLimit', FRAMES)
   const site: CallSite = {}
   Error.captureStackTrace(site)
-  Error.stackTraceLimit = limit
+  Reflect.set(Error, 'stackTraceLimit', limit)
   return site
 }
 

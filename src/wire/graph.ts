@@ -52,7 +52,7 @@ function builtinName(value: object): string | undefined {
   if (value instanceof Error || types.isNativeError(value)) return 'Error'
   if (prototype === Buffer.prototype) return 'Buffer'
   // Another realm's Array or Map is as good as this one's: so by name, if the engine made it.
-  const constructor: unknown = Object.getOwnPropertyDescriptor(prototype, 'constructor')?.value
+  const { constructor }: { readonly constructor: unknown } = prototype
   if (typeof constructor !== 'function' || constructor.prototype !== prototype) return undefined
   if (!Function.prototype.toString.call(constructor).endsWith('{ [native code] }')) return undefined
   if (constructor.name === 'Object') return isTagged ? undefined : 'Object'

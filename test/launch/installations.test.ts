@@ -122,6 +122,30 @@ describe('zmpi', () => {
     expect(stdout, stderr).to.equal('Set(1) { 7 }\n[ 2, 2 ]\n[ 2, 2 ]\n')
   })
 
+  /** Runs Node with this in `NODE_OPTIONS`. Returns what it has printed. */
+  function underNode(option: string, ...words: string[]): string {
+    const env = { ...process.env, NODE_OPTIONS: option }
+    const { stdout, stderr } = spawnSync(process.execPath, words, { env, encoding: 'utf8' })
+    return stdout + stderr
+  }
+
+  it('works in a Node whose built-in objects are frozen @more', () => {
+    const text = `const { self } = await import('${ROOT}dist/lib/api/index.js')
+      console.log(...(await self.sendReceive(new Set([7, 8]), 0)))`
+    expect(underNode('--frozen-intrinsics', '--input-type=module', '-e', text)).to.match(/^7 8\n/)
+  })
+
+  it('names the option by which Node loads its modules, if that is turned off @more', () => {
+    const printed = underNode('--no-experimental-require-module', program('deployed.mjs'))
+    expect(printed).to.include('MpiError: zmpi needs require() of ES modules')
+  })
+
+  it('starts no ranks under Bun @more', () => {
+    const asBun = '--import=data:text/javascript,process.versions.bun=%271%27'
+    for (const words of [[program('launches.mjs')], [`${ROOT}bin/zmpirun.js`, 'true']])
+      expect(underNode(asBun, ...words)).to.match(/^\S+ Bun cannot run zmpi: let Node run this program\n$/)
+  })
+
   it('names the Nodes on which zmpirun runs, on one that is too old @more', () => {
     const older = ['--import', 'data:text/javascript,delete process.getBuiltinModule']
     const { status, stderr } = spawnSync(process.execPath, [...older, `${ROOT}bin/zmpirun.js`], { encoding: 'utf8' })

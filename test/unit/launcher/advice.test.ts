@@ -460,7 +460,7 @@ describe('what is said of an uncaught exception', () => {
     })
 
   it('lets Node run a program that fails under Deno', () => {
-    const printed = ['error: Uncaught (in promise) Error', '    at file:///opt/zmpi/src/bootstrap/world.ts:138:16']
+    const printed = ['error: Uncaught (in promise) MpiError: Deno cannot run zmpi: let Node run this program']
     expect(adviceAfterExit(1, printed, false, 'deno run -A ring.ts')).to.match(
       /let Node run .*: zmpirun -n 2 program\.ts$/,
     )
