@@ -99,6 +99,17 @@ export class BlockedDetector {
     say({ type: 'state', survey, state })
   }
 
+  /** Whether no operation waits, and nothing else is left to do. Node would end this process, if the launcher did not hold it. */
+  async isIdle(): Promise<boolean> {
+    const { endpoint, isInDoubt, pause } = this.#options
+    const seemsIdle = (): boolean => !endpoint.isBusy && !isInDoubt() && obviousWakeUps().length === 0
+    if (this.#isProbing || !seemsIdle()) return false
+    this.#isProbing = true
+    const isIdle = (await isNothingElseAlive(pause)) && (await isQuiet())
+    this.#isProbing = false
+    return isIdle && !endpoint.isBusy
+  }
+
   #arm(): NodeJS.Timeout {
     const timer = setTimeout(() => this.#look(), this.#pace)
     timer.unref()

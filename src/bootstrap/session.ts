@@ -191,6 +191,10 @@ export class RankSession {
     return this.#options.membership !== undefined
   }
 
+  async isIdle(): Promise<boolean> {
+    return (await this.#detector?.isIdle()) === true
+  }
+
   unreceived(): readonly Unreceived[] {
     return this.#endpoint === undefined ? [] : unreceived(this.#endpoint, (context) => this.#nameOf(context))
   }

@@ -90,6 +90,11 @@ export class DeferredSession implements Process {
     return (this.#session ?? this.#begin()).untilChanged(operation, site, change, limits)
   }
 
+  /** Whether only the connection to the launcher keeps this process alive. */
+  isIdle(): Promise<boolean> {
+    return (this.#session ?? this.#begin()).isIdle()
+  }
+
   limits(operation: string, options: Omit<Limits, 'deadline'> = {}): Limits | undefined {
     checkOptions(options, operation)
     return limitsOf(options)

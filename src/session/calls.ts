@@ -2,7 +2,7 @@
 import { MpiError } from '../errors.ts'
 import { reviveThrown, type Thrown } from '../tasks/thrown.ts'
 import { packItem, unpackItem, type Item } from '../tasks/values.ts'
-import { textOf, type FunctionText } from './text.ts'
+import { placeOfRun, textOf, type FunctionText } from './text.ts'
 
 export type RankRequest =
   /** Answered with the next call. `path`: a file for large values. `context`: a number for the communicator of that call. */
@@ -73,7 +73,7 @@ export class SessionCalls {
     if (this.#isStuck) throw errorAt(stack, this.#busyError())
     const text = textOf(work, stack)
     const item = packNamed({ work: text, values } satisfies CallBody)
-    const place = `run() at ${decodeURIComponent(text.file.replace(/.*[/\\]/, ''))}:${text.line}`
+    const place = placeOfRun(text)
     return new Promise((resolve, reject) => {
       this.#waiting.push({ place, stack, item, resolve, reject, outcomes: new Map() })
       this.#begin()

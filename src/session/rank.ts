@@ -8,8 +8,9 @@ import { CHANGES } from '../p2p/operation.ts'
 import { describeThrown } from '../tasks/thrown.ts'
 import { unpackItem, type Item } from '../tasks/values.ts'
 import { createFile } from '../transport/shared-memory/memory-file.ts'
+import { clearTimeout, setTimeout } from '../transport/timers.ts'
 import { packNamed, type CallBody, type NextCall, type RankRequest } from './calls.ts'
-import { explainName, makeFunction, prepareCompiler } from './text.ts'
+import { explainName, makeFunction, placeOfRun, prepareCompiler, type FunctionText } from './text.ts'
 
 const { world: everybody, ...tools } = zmpi
 const { rank, size } = everybody
@@ -51,6 +52,23 @@ function placeOfWait(): string {
   return `waits in ${operation.text} at ${operation.site ?? 'a line that is not known'}`
 }
 
+/** Milliseconds between two looks at a function that runs. */
+const LONG_LOOK = 1000
+
+/** Says so once if a function awaits a promise that nothing settles. It is not given up, because a timer with `unref()` may still do that. */
+function watchFunction(call: number, work: FunctionText): NodeJS.Timeout {
+  const look = async (): Promise<void> => {
+    const isIdle = await session.isIdle()
+    if (ended === call) return
+    if (!isIdle) return void timer.refresh()
+    process.stderr.write(
+      `zmpi: the function of ${placeOfRun(work)} awaits a promise on rank ${rank}, but nothing is left that could settle it; next: look for a missing resolve(), and close() the session\n`,
+    )
+  }
+  const timer = setTimeout(() => void look(), LONG_LOOK).unref()
+  return timer
+}
+
 function isFreed(error: unknown): boolean {
   return error instanceof Error && ((zmpi.isMpiError(error) && error.code === 'ERR_FREED') || isFreed(error.cause))
 }
@@ -85,7 +103,9 @@ for (;;) {
   const body = unpackItem(next) as CallBody
   world = worldOf(next.context)
   begun = next.call
+  const timer = watchFunction(begun, body.work)
   const reply = { ...(await outcomeOf(body)), path }
+  clearTimeout(timer)
   ended = begun
   // This rank waits for the others, which may wait for it.
   const site = { stack: `\n    at ${body.work.file}:${body.work.line}:1` }

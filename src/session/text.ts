@@ -43,6 +43,11 @@ export function textOf(work: unknown, stack: string): FunctionText {
   return { text, file: file.replaceAll(/[\s'"]/g, encodeURIComponent), line: lineOf(text, file, line) }
 }
 
+/** `run() at notebook.ts:12` */
+export function placeOfRun({ file, line }: FunctionText): string {
+  return `run() at ${decodeURIComponent(file.replace(/.*[/\\]/, ''))}:${line}`
+}
+
 /** The line where a function begins. Most stand where they are passed; others are looked for in the file. */
 const lineOf = remembering((text = '', file = '', line) => {
   const call = Number(line)

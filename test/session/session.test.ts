@@ -1,4 +1,5 @@
 import { spawn } from 'node:child_process'
+import { once } from 'node:events'
 import { text } from 'node:stream/consumers'
 import { setTimeout as pause } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
@@ -152,6 +153,17 @@ describe('a session', function () {
     await ranks.run(({ finalize }) => finalize())
     const error = await ranks.run(() => require('node:fs') as unknown).catch((reason: unknown) => reason)
     expect(String(error)).to.match(/require is not defined: .*await import/)
+  })
+
+  it('names a function that awaits what nothing can settle, but none that is slow @more', async () => {
+    const program = `const { startSession } = await import('zmpi/session')
+      const ranks = await startSession({ ranks: 2, oversubscribe: true, label: false })
+      await ranks.run(({ world }) => new Promise((done) => setTimeout(done, 2500 * world.rank)).then(() => world.barrier()))
+      await ranks.run(({ world }) => (world.rank === 1 ? new Promise(() => {}) : world.barrier()))`
+    const child = spawn(process.execPath, ['--input-type=module', '--eval', program], { cwd: ROOT, timeout: 30_000 })
+    const [first] = (await Promise.race([once(child.stderr, 'data'), once(child, 'close')])) as unknown[]
+    child.kill()
+    expect(String(first)).to.match(/^zmpi: the function of run\(\) at \S+:4 awaits a promise on rank 1, but nothing/)
   })
 
   it('ends with a program that does not close it @more', async () => {
