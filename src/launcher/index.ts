@@ -1,4 +1,5 @@
 /** `zmpi/launch`: start a job from a program or a test. */
+import { constants } from 'node:buffer'
 import { existsSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { PassThrough, Readable, Writable } from 'node:stream'
@@ -147,17 +148,9 @@ function rethrow(error: unknown): never {
 async function run(settings: LaunchSettings, prepared: Prepared): Promise<LaunchEnd> {
   const { handleSignals = false, output = 'capture' } = settings
   const { options, servers } = prepared
-  const captured: Record<'stdout' | 'stderr', Buffer[]> = { stdout: [], stderr: [] }
-  const capture = (name: 'stdout' | 'stderr'): Writable =>
-    new Writable({
-      write: (chunk: Buffer, _encoding, done) => {
-        // Nobody reads the output of a pool that has captured it.
-        if (servers === undefined) captured[name].push(chunk)
-        done()
-      },
-    })
-  const targets: OutputTargets =
-    output === 'inherit' ? processTargets() : { stdout: capture('stdout'), stderr: capture('stderr'), shared: false }
+  // Nobody reads the output of a pool that has captured it.
+  const [stdout, stderr] = [new Capture(servers === undefined), new Capture(servers === undefined)]
+  const targets: OutputTargets = output === 'inherit' ? processTargets() : { stdout, stderr, shared: false }
   const { input: given } = settings
   const input = given === undefined || given instanceof Readable ? given : new PassThrough().end(given)
   const ending = new AbortController()
@@ -180,14 +173,37 @@ async function run(settings: LaunchSettings, prepared: Prepared): Promise<Launch
       cleanUp.push(() => clearImmediate(later))
     })
     signal.throwIfAborted()
-    const text = (name: 'stdout' | 'stderr'): string => Buffer.concat(captured[name]).toString()
-    const result = { exitCode, stdout: text('stdout'), stderr: text('stderr'), ranks }
+    const result = { exitCode, stdout: stdout.text(exitCode), stderr: stderr.text(exitCode), ranks }
     if (servers !== undefined) return { ...result, error: failure && jobError(failure) }
     return insight === undefined ? result : { ...result, statistics: insight.statistics() }
   } catch (error) {
     return rethrow(error)
   } finally {
     for (const undo of cleanUp) undo()
+  }
+}
+
+/** Keeps what a job prints, as long as a string can hold it. */
+class Capture extends Writable {
+  readonly #isKept: boolean
+  readonly #chunks: Buffer[] = []
+  #bytes = 0
+
+  constructor(isKept: boolean) {
+    super()
+    this.#isKept = isKept
+  }
+
+  override _write(chunk: Buffer, _encoding: string, done: () => void): void {
+    if (this.#isKept && (this.#bytes += chunk.length) <= constants.MAX_STRING_LENGTH) this.#chunks.push(chunk)
+    done()
+  }
+
+  text(exitCode: number): string {
+    if (this.#bytes <= constants.MAX_STRING_LENGTH) return Buffer.concat(this.#chunks).toString()
+    throw new RangeError(
+      `the job has ended with status ${exitCode}, but it has printed ${Math.ceil(this.#bytes / 2 ** 20)} MiB, more than a string holds; give it output: 'inherit', or let it write files`,
+    )
   }
 }
 
