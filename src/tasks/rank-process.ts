@@ -51,7 +51,7 @@ export class RankProcess implements Worker {
   readonly #pool: RankOwner
   readonly #kill: (mostGrace: number) => void
   readonly connection: PoolConnection
-  readonly #rank: number
+  readonly rank: number
   taker: number | undefined
   /** The names of its tasks, as soon as it has loaded the module. */
   tasks: readonly string[] | undefined
@@ -77,7 +77,7 @@ export class RankProcess implements Worker {
   constructor(pool: RankOwner, rank: number, address: string, kill: (mostGrace: number) => void) {
     this.name = `rank ${rank}`
     this.places = pool.limits.concurrency
-    this.#rank = rank
+    this.rank = rank
     this.connection = new PoolConnection(
       'pool',
       (bytes, length) => this.#write(bytes, length),
@@ -211,7 +211,7 @@ export class RankProcess implements Worker {
         if (this.isEnded) return
         const { tasks, file: offer, hasQueue } = value as Loaded
         if (offer !== undefined) this.connection.openFile(offer)
-        if (hasQueue && this.#pool.sharesQueue(tasks)) this.taker = this.#rank
+        if (hasQueue && this.#pool.sharesQueue(tasks)) this.taker = this.rank
         this.tasks = tasks
         return this.#resolve(tasks)
       }

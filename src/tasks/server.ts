@@ -11,7 +11,7 @@ const REPLY_TIME = 10
 
 /** True while a task runs in this process that has not awaited anything yet. */
 let isRunning = false
-/** `the task fib on rank 1`, of each task for whose promise this process waits. */
+/** Each promise for which this process waits. `place`: `the task fib on rank 1` */
 const awaited = new Set<{ readonly place: string }>()
 /** Pieces start outside of any asynchronous context, as on a rank that has just started. */
 const outside = new AsyncResource('zmpi.tasks')
@@ -23,6 +23,14 @@ function endUnsettled(): void {
   process.stderr.write(`zmpi: ${first.place} waits for a promise that nothing can settle\n`)
   // 13 is Node's own status for that. If the task waits for a message, zmpi has already set another one.
   process.exit(process.exitCode || 13)
+}
+
+/** If nothing can settle a promise, the process names its place and ends. Returns a function to call when it has settled. */
+export function expectSettling(place: string): () => void {
+  const waiting = { place }
+  awaited.add(waiting)
+  if (!process.listeners('beforeExit').includes(endUnsettled)) process.on('beforeExit', endUnsettled)
+  return () => void awaited.delete(waiting)
 }
 
 export interface Client {
@@ -55,18 +63,16 @@ async function performHere(tasks: Tasks, { task, isCall, items }: Piece, client:
         throw new TypeError(`rank ${rank} has no task ${task}: let every rank call pool() with the same tasks`)
       client.onStart?.()
       isRunning = true
-      let result = isCall ? run(...(item as unknown[])) : run(item)
+      let result = isCall ? run.apply(tasks, item as unknown[]) : run.call(tasks, item)
       isRunning = false
       if (typeof result === 'object' && result !== null) {
         if ('then' in result) {
-          const waiting = { place: `the task ${task} on rank ${rank}` }
-          awaited.add(waiting)
-          if (!process.listeners('beforeExit').includes(endUnsettled)) process.on('beforeExit', endUnsettled)
+          const onSettled = expectSettling(`the task ${task} on rank ${rank}`)
           client.onAwait?.(awaited.size)
           try {
             result = await Promise.resolve(result)
           } finally {
-            awaited.delete(waiting)
+            onSettled()
           }
         }
         refuseGenerator(task, result)

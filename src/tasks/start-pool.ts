@@ -10,6 +10,7 @@ import { MpiError, tryWrite } from '../errors.ts'
 import type { LaunchSettings, PoolJobs } from '../launcher/index.ts'
 import { watchModule } from '../node-internals.ts'
 import { ownFile, version } from '../package.ts'
+import { ranksText } from '../text.ts'
 import type { FileOffer } from '../transport/shared-memory/memory-file.ts'
 import { LONGEST_DELAY } from '../transport/timers.ts'
 import { CallQueue } from './call-queue.ts'
@@ -49,6 +50,8 @@ export interface StartedPool<M> extends AsyncDisposable {
 const [SHORTEST, LONGEST] = [100, 25_000]
 /** A rank is given up that has not loaded the module after so many milliseconds, and so many times the time of the first one. */
 const [LOADING, PATIENCE] = [25_000, 4]
+/** Milliseconds after which the pool says that its first ranks are not ready. */
+const SLOW_START = 10_000
 /** Milliseconds for which a program that exits waits for idle ranks, which may write coverage or profiles. */
 const EXIT_TIME = 5000
 /** Service managers signal all processes of a service, unless they are told otherwise. */
@@ -96,7 +99,10 @@ function fileOf(module: unknown): string {
   if (typeof module !== 'string' && !(module instanceof URL))
     throw new TypeError(`module is ${String(module)}; legal: the URL or the path of a module that exports the tasks`)
   const file = String(module).startsWith('file:') ? fileURLToPath(module) : path.resolve(String(module))
-  if (statSync(file, { throwIfNoEntry: false })?.isFile() === true) return file
+  // A program in TypeScript runs from its sources or compiled, and no compiler changes this path.
+  const other = file.replace(/(?<=\.[cm]?)[jt](?=s$)/, (letter) => (letter === 'j' ? 't' : 'j'))
+  const found = [file, other].find((name) => statSync(name, { throwIfNoEntry: false })?.isFile() === true)
+  if (found !== undefined) return found
   const advice =
     module instanceof URL
       ? 'if a bundler has moved it or this program, give its path from the working directory'
@@ -261,9 +267,15 @@ class RankPool {
   /** Resolves with the names of the tasks when all ranks are ready. */
   async start(): Promise<readonly string[]> {
     const begun = performance.now()
+    const timer = setTimeout(() => {
+      const late = [...this.#ranks].filter(({ tasks }) => tasks === undefined).map(({ rank }) => rank)
+      const who = late.length === 0 ? 'its hosts' : `${ranksText(late)} to load ${this.file}`
+      this.say(`startPool has waited ${SLOW_START / 1000} s for ${who}, and goes on waiting`)
+    }, SLOW_START)
     try {
       const names = await this.#launch()
-      if (names.length === 0) throw new TypeError(`${this.file} exports no function, so the pool has no tasks`)
+      if (names.length === 0)
+        throw new TypeError(`${this.file} exports no function, so the pool has no tasks; export each of them by itself`)
       this.#startTime = performance.now() - begun
       setOpen(this, true)
       this.#forRanks.unref()
@@ -271,6 +283,8 @@ class RankPool {
     } catch (error) {
       await this.close()
       throw error
+    } finally {
+      clearTimeout(timer)
     }
   }
 

@@ -2,6 +2,7 @@
 import { readFileSync } from 'node:fs'
 import { connect } from 'node:net'
 import { setImmediate } from 'node:timers/promises'
+import { fileURLToPath } from 'node:url'
 import { session } from '../bootstrap/world.ts'
 import { allowFailure, MpiError, version, world } from '../index.ts'
 import { LARGE, type Enclosure } from '../protocol/control.ts'
@@ -13,7 +14,7 @@ import { Topic, PoolConnection, socketPath, writeTo, type Exchange, type WriteBy
 import { shareWithPool } from './pool-state.ts'
 import type { Loaded } from './rank-process.ts'
 import { RoomFile } from './rooms.ts'
-import { perform, type Client, type Tasks } from './server.ts'
+import { expectSettling, perform, type Client, type Tasks } from './server.ts'
 import type { RankSettings } from './start-pool.ts'
 import { describeThrown } from './thrown.ts'
 import type { Readiness, Reply } from './work.ts'
@@ -25,6 +26,7 @@ if (settings.version !== version)
     `zmpi ${version} was installed while a pool of zmpi ${settings.version} ran; restart its program`,
   )
 const { concurrency } = settings
+const MODULE = process.argv[2] ?? ''
 // JSON has null for Infinity.
 const tasksPerRank = settings.tasksPerRank ?? Infinity
 const memoryPerRank = settings.memoryPerRank ?? Infinity
@@ -172,14 +174,24 @@ async function load(): Promise<Tasks> {
   // loader for TypeScript itself, which this process has then, too.
   if (!/\b(tsx|ts-node|tsimp|jiti|swc|esbuild)\b/.test(process.env['NODE_OPTIONS'] ?? ''))
     await import('../typescript/loader.ts')
-  const names = (await import(process.argv[2] ?? '')) as Record<string, unknown>
-  // Of what a CommonJS module exports, Node finds only some names.
-  const exported = Object.entries({ ...(names['default'] as object), ...names })
+  const names = (await import(MODULE)) as Record<string, unknown>
   // Without /proc, Node cannot measure it.
   const used = memoryPerRank < Infinity ? Math.ceil(megabytes()) : 0
   if (used > memoryPerRank)
     throw new RangeError(`an idle rank uses ${used} MiB; memoryPerRank is ${memoryPerRank}, let it be more`)
-  return Object.fromEntries(exported.filter(([, value]) => typeof value === 'function')) as Tasks
+  return tasksOf(names)
+}
+
+/** The functions that a module exports, and those of its default export. Each has its object as `this`. */
+function tasksOf(names: Record<string, unknown>): Tasks {
+  // Of what a CommonJS module exports, Node finds only some names. All are in the default export.
+  const whole = Object(names['default']) as Record<string, unknown>
+  // A compiler has made CommonJS of an ES module, which may have a default export of its own.
+  if (typeof whole === 'object' && whole['__esModule'] === true && whole !== names) return tasksOf(whole)
+  const tasks = Object.entries({ ...whole, ...names }).flatMap(([name, value]) =>
+    typeof value === 'function' ? [[name, value.bind(whole[name] === value ? whole : names) as unknown]] : [],
+  )
+  return Object.fromEntries(tasks) as Tasks
 }
 
 /** On one host, the pool listens in the job's directory. */
@@ -204,12 +216,19 @@ const file = isNear ? connection.createFile() : undefined
 const queue = isNear && settings.queue !== undefined ? RoomFile.open(settings.queue) : undefined
 // Else the system would have to clear memory for each large argument.
 if (isNear && typeof native === 'object') native.keepFreedMemory()
-stream.listen(true)
-const tasks = await load().catch((error: unknown) => {
-  connection.send(Topic.failed, 0, 0, describeThrown(error, rank, `the start of rank ${rank}`))
-  // The pool ends this process.
-  return new Promise<never>(() => {})
-})
+// If nothing can settle an `await` of the module, Node ends this process.
+stream.listen(false)
+const onLoaded = expectSettling(`the module ${fileURLToPath(MODULE)} on rank ${rank}`)
+const tasks = await load()
+  .finally(() => {
+    onLoaded()
+    stream.listen(true)
+  })
+  .catch((error: unknown) => {
+    connection.send(Topic.failed, 0, 0, describeThrown(error, rank, `the start of rank ${rank}`))
+    // The pool ends this process.
+    return new Promise<never>(() => {})
+  })
 const names = Object.keys(tasks)
 session.serve()
 connection.send(Topic.loaded, 0, 0, {

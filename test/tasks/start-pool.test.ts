@@ -210,6 +210,22 @@ describe('a pool that a program starts', function () {
     expect([await ended, await stdout], (await stderr).slice(-2000)).to.deep.equal([0, 'done\n'])
   })
 
+  for (const where of ['here', 'hosts'])
+    it(`rejects if its module awaits what nothing can settle: ${where} @more`, async () => {
+      const { stdout, stderr } = await inShell('timeout 60 "$@"', 'slow-start.js', where)
+      expect(stderr).to.match(/the module \S+never-loads\.mjs on rank \d waits for a promise that nothing can settle/)
+      expect(stdout).to.match(/exited with code 13 (on \w+ )?while it loaded \S+never-loads\.mjs/)
+    })
+
+  it('says for which ranks it waits if its start takes long @more', async () => {
+    const words = [program('slow-start.js')]
+    const env = { ...process.env, TMPDIR: directory, XDG_RUNTIME_DIR: undefined, KEEPS_ALIVE: '1' }
+    const child = spawn(process.execPath, words, { env, timeout: 60_000 })
+    const [first] = (await Promise.race([once(child.stderr, 'data'), once(child, 'close')])) as unknown[]
+    child.kill()
+    expect(String(first)).to.match(/^zmpi: startPool has waited 10 s for ranks 0–1 to load \S+never-loads\.mjs/)
+  })
+
   it('is restarted by node --watch when its module changes @more', async () => {
     const module = join(directory, 'answers.mjs')
     const answering = (answer: string) => writeFileSync(module, `export const answer = () => '${answer}'`)

@@ -25,6 +25,9 @@ const tasks = {
     await pause(milliseconds)
     return milliseconds
   },
+  next(n: number): number {
+    return this.add(n)
+  },
   grow(list: number[]) {
     list.push(-1)
     return list
@@ -72,6 +75,7 @@ const { add, same, where, slow, grow, pay } = remotes
 // Calls and maps
 equal(await add(1, 2), 3)
 equal(await add(1), 2)
+deepEqual([await remotes.next(1), await remotes.next.map([2])], [2, [3]])
 deepEqual(await remotes.fibonacci.map([20, 5, 21]), [6765, 5, 10946])
 deepEqual(await add.map(new Set([1, 2])), [2, 3])
 deepEqual(await add.map([]), [])
@@ -158,7 +162,7 @@ for (const result of errors) {
   match(error.message, /^owes [34]$/)
   ok(error.debt >= 3)
   ok(servers.includes(error.rank))
-  match(error.stack, /at pay .*pool\.ts:\d+[^]*\n {4}at the task pay on rank \d$/)
+  match(error.stack, /at Object\.pay .*pool\.ts:\d+[^]*\n {4}at the task pay on rank \d$/)
 }
 await rejects(remotes.throwStrange(), ({ message, cause }: Error) => {
   return message === 'strange' && cause instanceof TypeError

@@ -44,9 +44,21 @@ if (how === 'mistakes') {
   })
   await rejects(startPool(new URL('wrok.js', module)), /wrok\.js; if a bundler has moved it/)
   await rejects(startPool(new URL('no-tasks.cjs', module), { ranks: 1 }), /no-tasks\.cjs exports no function/)
-  const common = await startPool<{ double(n: number): number }>(new URL('common.cjs', module), { ranks: 1 })
+  const common = await startPool<Record<'double' | 'scale', (n: number) => number>>(new URL('common.cjs', module), {
+    ranks: 1,
+  })
   equal(await common.tasks.double(2), 4)
+  deepEqual([await common.tasks.scale(2), await common.tasks.scale.map([1])], [6, [3]])
   await common.close()
+  const compiled = await startPool<{ default(n: number): number }>(new URL('compiled.cjs', module), { ranks: 1 })
+  equal(await compiled.tasks.default(2), 8)
+  await compiled.close()
+  // Only work.ts is beside `module`, and only work.js is beside this file.
+  for (const url of [new URL('work.js', module), new URL('work.ts', import.meta.url)]) {
+    const other = await startPool<typeof import('./work.ts')>(url, { ranks: 1 })
+    equal(await other.tasks.fibonacci(10), 55)
+    await other.close()
+  }
 }
 if (how === 'kills') {
   // A rank dies, and gets a call before anybody notices. The program changes the arguments meanwhile.
