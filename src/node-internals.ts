@@ -77,11 +77,12 @@ export function isInspected(): boolean {
 /**
  * Lets a watcher restart this program when a module changes that only its ranks load. Watchers know only what the program imports.
  *
- * The import fails before the module runs, but loaders such as that of `tsx watch` have seen it by then. On Node 22, it fails before
- * `node --watch` hears of it. So this function also sends the message that Node would send.
+ * The import fails before the module runs, but loaders such as that of `tsx watch` have seen it by then. Without a loader, Node might
+ * warn of the module's type. For `node --watch`, this function sends the message that Node would send.
  */
 export function watchModule(url: string): void {
-  void import(url, { with: { type: 'json' } }).catch(() => {})
+  const options = [...process.execArgv, process.env['NODE_OPTIONS']].join(' ')
+  if (/--(import|(experimental-)?loader)\b/.test(options)) void import(url, { with: { type: 'json' } }).catch(() => {})
   if (process.env['WATCH_REPORT_DEPENDENCIES'] !== undefined && process.connected)
     process.send?.({ 'watch:import': [url] })
 }

@@ -1,5 +1,6 @@
 /** The program of a rank of `startPool`: loads the module and runs its exports until the pool ends. */
 import { readFileSync } from 'node:fs'
+import { createRequire } from 'node:module'
 import { connect } from 'node:net'
 import { setImmediate } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
@@ -172,9 +173,14 @@ function run(id: number, task: number, isCall: boolean, items: readonly unknown[
 async function load(): Promise<Tasks> {
   // Modules in TypeScript, and modules that cannot find zmpi, are loaded like those of a program. But the pool's program may have a
   // loader for TypeScript itself, which this process has then, too.
-  if (!/\b(tsx|ts-node|tsimp|jiti|swc|esbuild)\b/.test(process.env['NODE_OPTIONS'] ?? ''))
-    await import('../typescript/loader.ts')
-  const names = (await import(MODULE)) as Record<string, unknown>
+  const options = process.env['NODE_OPTIONS'] ?? ''
+  if (!/\b(tsx|ts-node|tsimp|jiti|swc|esbuild)\b/.test(options)) await import('../typescript/loader.ts')
+  // A loader such as `-r ts-node/register` serves only `require`.
+  const isRequired =
+    /\.c?ts$/.test(MODULE) && /(^| )(-r|--require)[= ]\S*(ts-node|swc-node|esbuild)[/-]register/.test(options)
+  const names = isRequired
+    ? { default: createRequire(MODULE)(fileURLToPath(MODULE)) as unknown }
+    : ((await import(MODULE)) as Record<string, unknown>)
   // Without /proc, Node cannot measure it.
   const used = memoryPerRank < Infinity ? Math.ceil(megabytes()) : 0
   if (used > memoryPerRank)

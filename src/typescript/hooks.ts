@@ -2,9 +2,10 @@
  * Finds and loads the modules of a program: hooks for node:module's `registerHooks`, and for `register`, which runs them in
  * a thread of its own.
  */
-import { existsSync, readFileSync } from 'node:fs'
+import { readFileSync, statSync } from 'node:fs'
 import Module, { createRequire, type LoadHook, type ResolveHook } from 'node:module'
 import { fileURLToPath, pathToFileURL } from 'node:url'
+import { readOr } from '../errors.ts'
 import { compileFile, hasSourceMap, knownFormat, needsCompiler, type ModuleFormat } from './compile.ts'
 
 const TYPESCRIPT = /^file:[^?#]*\.[cm]?ts(?:[?#]|$)/
@@ -49,14 +50,25 @@ export const load: LoadHook = (url, context, nextLoad) => {
   return { format, source, shortCircuit: true }
 }
 
-/** Where a module is that was not found: `./file.ts` for `./file.js`, and this zmpi for a program that has none. */
-export function elsewhere(specifier: string, importer: string | undefined, error: unknown): string | undefined {
-  if (!/^(?:ERR_)?MODULE_NOT_FOUND$/.test(String((error as NodeJS.ErrnoException).code))) return undefined
+/** TypeScript lets an import leave these out. */
+const ENDINGS = ['.ts', '.js', '/index.ts', '/index.js']
+
+/**
+ * Where a module is that was not found: `./file.ts` for `./file.js`, or for `./file` in TypeScript, and this zmpi for a program that
+ * has none.
+ */
+export function elsewhere(specifier: string, from: string | undefined, error: unknown): string | undefined {
+  const { code } = error as NodeJS.ErrnoException
+  if (!/^(?:ERR_)?(?:MODULE_NOT_FOUND|UNSUPPORTED_DIR_IMPORT)$/.test(String(code))) return undefined
   if (/^zmpi(?:\/|$)/.test(specifier)) return pathToFileURL(createRequire(import.meta.url).resolve(specifier)).href
-  const source = specifier.replace(/^((?:\.{0,2}\/|file:)[^?#]*\.[cm]?)js(?=[?#]|$)/, '$1ts')
-  if (source === specifier) return undefined
-  const url = new URL(source, importer ?? 'file:')
-  return existsSync(url) ? url.href : undefined
+  const [, path, query] = /^((?:\.{0,2}\/|\.{1,2}$|file:)[^?#]*)(.*)$/.exec(specifier) ?? []
+  if (path === undefined) return undefined
+  const importer = from ?? 'file:'
+  const completed = TYPESCRIPT.test(importer)
+    ? ENDINGS.map((ending) => (path + ending).replace(/\/\/(?=index)/, '/'))
+    : []
+  const urls = [path.replace(/(?<=\.[cm]?)js$/, 'ts'), ...completed].map((each) => new URL(each + query, importer))
+  return urls.find((url) => readOr(false, () => statSync(url).isFile()))?.href
 }
 
 /** Shows the lines of the sources in stacks. Maps of packages are not read where Node can tell them apart, since that takes time. */

@@ -42,6 +42,12 @@ exports.second = (name: Name): string => name
   'first.ts': `import './before.ts'; console.log('first')`,
   'before.ts': `console.log('before')`,
   'second.ts': `console.log('second')`,
+  'short.ts': `import './second'; import './folder'; import './folder/'; import './plain'; import './app.service'`,
+  'app.service.ts': `console.log('service' as string)`,
+  'folder/index.ts': `import './inner'; console.log('index' as string)`,
+  'folder/inner.ts': `import '../before'; void import('.')`,
+  'plain.js': `console.log('plain')`,
+  'short.mjs': `import './second.ts'; import './before'`,
   'misspelt.ts': `import { wrld } from 'zmpi'; console.log(wrld)`,
   'chosen.ts': `const name = './second'; await import(name + '.ts')`,
   'common.ts': `const { world } = require('zmpi'); console.log(typeof module as string)`,
@@ -67,6 +73,7 @@ describe('a folder of programs without a project', () => {
   const directory = realpathSync(mkdtempSync(join(tmpdir(), 'zt-')))
   const run = (...words: string[]) => zmpirun(['-n', '2', '--no-label', ...words], { cwd: directory })
   before(() => {
+    mkdirSync(join(directory, 'folder'))
     for (const [name, text] of Object.entries(PROJECT)) writeFileSync(join(directory, name), text)
   })
   after(() => rmSync(directory, { recursive: true }))
@@ -117,6 +124,12 @@ describe('a folder of programs without a project', () => {
     const alone = (name: string) => zmpirun(['-n', '1', name], { cwd: directory })
     expect((await alone('order.ts')).stdout).to.equal('before\nfirst\nsecond\nlast\n')
     expect((await alone('chosen.ts')).stdout).to.equal('second\n')
+  })
+
+  it('may leave out the extension and index.ts, but only in TypeScript @more', async () => {
+    const { stdout, stderr } = await zmpirun(['-n', '1', 'short.ts'], { cwd: directory })
+    expect([stdout, stderr]).to.deep.equal(['second\nbefore\nindex\nplain\nservice\n', ''])
+    expect((await run('short.mjs')).stderr).to.match(/Cannot find module '\S+before' imported from \S+short\.mjs/)
   })
 
   it('is told which import its module does not export @more', async () => {

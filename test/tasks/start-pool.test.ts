@@ -255,6 +255,21 @@ describe('a pool that a program starts', function () {
     expect(stdout.split('\n')).to.have.members(['seen', 'runs', 'answer: 42', ''])
   })
 
+  it('loads its module by require if the loader of its program serves only that @more', async () => {
+    const at = (name: string): string => join(directory, 'ts-node', name)
+    mkdirSync(at(''))
+    // Newer Nodes warn if they look at such a file in a package without a type.
+    writeFileSync(at('module.ts'), 'export const answer = () => 0')
+    writeFileSync(at('package.json'), '{}')
+    const exported = `{ __esModule: true, answer: () => 42 }`
+    writeFileSync(at('register.js'), `require.extensions['.ts'] = (module) => (module.exports = ${exported})`)
+    const env = { ...process.env, TMPDIR: directory, XDG_RUNTIME_DIR: undefined }
+    const words = ['-r', at('register.js'), program('watched.js'), at('module.ts')]
+    const printed = await promisify(execFile)(process.execPath, words, { env })
+    rmSync(at(''), { recursive: true })
+    expect(printed).to.deep.equal({ stdout: 'answer: 42\n', stderr: '' })
+  })
+
   for (const how of ['ends', 'exits'])
     it(`loads modules as its program does, and leaves the coverage and the profiles of its ranks when that ${how} @more`, async () => {
       const at = (name: string): string => join(directory, 'a tool', name)
