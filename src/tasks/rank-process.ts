@@ -216,9 +216,7 @@ export class RankProcess implements Worker {
         return this.#resolve(tasks)
       }
       case Topic.failed:
-        void reviveThrown(value as Thrown).then((error) =>
-          this.reject(endOf(`${file} does not load: ${error instanceof Error ? error.message : String(error)}`, error)),
-        )
+        void reviveThrown(value as Thrown).then((error) => this.reject(endOf(loadingFailure(file, error), error)))
     }
   }
 
@@ -247,6 +245,16 @@ export class RankProcess implements Worker {
   close(): void {
     this.#server.close()
   }
+}
+
+/** Says why a module does not load. zmpi compiles TypeScript without the settings of the project. */
+function loadingFailure(file: string, error: unknown): string {
+  if (!(error instanceof Error)) return `${file} does not load: ${String(error)}`
+  const { code, name, message } = error as NodeJS.ErrnoException
+  const isCompiling = /^(SyntaxError|ERR_MODULE_NOT_FOUND|ERR_UNKNOWN_FILE_EXTENSION|ERR_IMPORT_A)/.test(code ?? name)
+  const advice =
+    '; if it needs decorators, JSX or tsconfig.json, compile it, or start this program by node --import tsx'
+  return `${file} does not load: ${message}${isCompiling && /\.[cm]?tsx?$/.test(file) ? advice : ''}`
 }
 
 export function endOf(how: string, cause?: unknown): MpiError {

@@ -270,6 +270,17 @@ describe('a pool that a program starts', function () {
     expect(printed).to.deep.equal({ stdout: 'answer: 42\n', stderr: '' })
   })
 
+  it('names a compiler for a module with decorators, but not for one that throws @more', async () => {
+    const module = join(directory, 'module.mts')
+    const errorOf = async (source: string): Promise<string> => {
+      writeFileSync(module, source)
+      const { stderr } = start(module, 'watched.js', { XDG_CACHE_HOME: '/proc' })
+      return stderr.finally(() => rmSync(module))
+    }
+    expect(await errorOf('@((kind) => kind) class A {}')).to.match(/does not load: .*; if it needs decorators.* tsx\n/)
+    expect(await errorOf('throw new Error("no database")')).to.include('does not load: no database\n')
+  })
+
   for (const how of ['ends', 'exits'])
     it(`loads modules as its program does, and leaves the coverage and the profiles of its ranks when that ${how} @more`, async () => {
       const at = (name: string): string => join(directory, 'a tool', name)
