@@ -1,5 +1,6 @@
 /** Runs pieces of work in the process that has the tasks, and answers for them. */
 import { AsyncResource } from 'node:async_hooks'
+import { performance } from 'node:perf_hooks'
 import type { Piece, Reply } from './work.ts'
 import { describeThrown, nameValue } from './thrown.ts'
 import { copyLast } from './values.ts'
@@ -105,7 +106,8 @@ async function performHere(tasks: Tasks, { task, isCall, items }: Piece, client:
 }
 
 function refuseGenerator(task: string, result: unknown): void {
-  if (!/^\[object (Async)?Generator\]$/.test(Object.prototype.toString.call(result))) return
+  const tag = (result as Partial<Record<symbol, unknown>> | undefined)?.[Symbol.toStringTag]
+  if (tag !== 'Generator' && tag !== 'AsyncGenerator') return
   throw new TypeError(`${task} returns a generator, which cannot travel; let it return an array, as in [...values]`)
 }
 
