@@ -22,7 +22,6 @@ import {
 } from '../protocol/control.ts'
 import { isInspected } from '../node-internals.ts'
 import { isLoopAlive } from '../transport/native.ts'
-import { clearTimeout, setTimeout } from '../transport/timers.ts'
 
 /** Milliseconds between two looks: soon after something has happened, longer when nothing does. */
 const SOON = 100

@@ -1,7 +1,6 @@
 /** The peers of a rank, as far as the launcher knows them: their addresses, and how they have ended. */
 import type { Endpoint } from '../p2p/endpoint.ts'
 import type { AgentMessage, RankMessage } from '../protocol/control.ts'
-import { setTimeout } from '../transport/timers.ts'
 
 interface Inquiry {
   readonly resolve: (address: string) => void

@@ -21,7 +21,6 @@ import { bufferBytes, isMainThread, readEnvironment } from '../protocol/environm
 import type { SavingOrder } from '../protocol/saving.ts'
 import type { Membership } from './membership.ts'
 import type { ProgramFacts, RankSession } from './session.ts'
-import { setTimeout } from '../transport/timers.ts'
 
 /** This process, as its communicators know it. The first operation creates the session. */
 export class DeferredSession implements Process {

@@ -9,11 +9,11 @@ import { randomUUID } from 'node:crypto'
 import { renameSync, rmSync, writeFileSync } from 'node:fs'
 import { hostname } from 'node:os'
 import { join } from 'node:path'
-import { promises as timers } from 'node:timers'
 import { readOr } from '../errors.ts'
 import { makeDirectory } from '../directories.ts'
 import type { AgentMessage, RankMessage } from '../protocol/control.ts'
 import type { SavingOrder, StateOwner } from '../protocol/saving.ts'
+import { pause } from '../timers.ts'
 import { hostIdentity, readText, sendSignal } from './processes.ts'
 
 /** Milliseconds between two signs that the job lives, without any until another job takes the directory, and between two looks. */
@@ -71,7 +71,7 @@ async function take({ directory, owner }: StateOwner): Promise<string | undefine
   const begun = performance.now()
   try {
     makeDirectory(directory)
-    for (let watched = ''; ; await timers.setTimeout(PAUSE)) {
+    for (let watched = ''; ; await pause(PAUSE)) {
       if (tryToCreate(path, textOf(owner))) return undefined
       const text = readText(path)
       // The agent of another host has made it, or that of an earlier run.

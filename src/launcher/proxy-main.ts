@@ -9,7 +9,6 @@ import { randomBytes, randomUUID } from 'node:crypto'
 import { openSync } from 'node:fs'
 import { Socket } from 'node:net'
 import { hostname } from 'node:os'
-import { promises as timers } from 'node:timers'
 import { readOr } from '../errors.ts'
 import type { AgentMessage, Entry, RankMessage } from '../protocol/control.ts'
 import { detectEngine, surroundingsOf, type Engine, type RankPlace } from '../bootstrap/engine.ts'
@@ -25,6 +24,7 @@ import { hostIdentity, sendSignal, within } from './processes.ts'
 import { addressOn, hostOf, localAddressTowards } from './remote/addresses.ts'
 import { LauncherConnection } from './remote/connection.ts'
 import { PROTOCOL, type Order, type Registrant } from '../protocol/agents.ts'
+import { pause } from '../timers.ts'
 
 const RANK_FD = 3
 /** Milliseconds in which the rank may end by itself before it gets a signal. */
@@ -218,15 +218,15 @@ async function serve(engine: Engine): Promise<void> {
 function giveNotice({ rank: own }: RankPlace, patience: number): () => void {
   const begun = performance.now()
   let timer: NodeJS.Timeout | undefined
-  const wait = (pause: number): void => {
+  const wait = (delay: number): void => {
     timer = setTimeout(() => {
       const others = own === 0 ? coordinator?.missing : 'rank 0'
       const time = `${Math.round((performance.now() - begun) / 1000)} s`
       const limit = `the limit is ${patience} s (ZMPI_START_TIMEOUT)`
       if (others !== undefined)
         process.stderr.write(`zmpi: rank ${own} on ${hostname()} has waited ${time} for ${others}; ${limit}\n`)
-      wait(2 * pause)
-    }, pause)
+      wait(2 * delay)
+    }, delay)
   }
   if (own < 2) wait(FIRST_NOTICE)
   return () => clearTimeout(timer)
@@ -250,7 +250,7 @@ async function approach(
 ): Promise<Member> {
   const deadline = performance.now() + patience * 1000
   let reason = 'it could not be found'
-  for (let pause = FIRST_PAUSE; ; pause = Math.min(2 * pause, LONGEST_PAUSE)) {
+  for (let delay = FIRST_PAUSE; ; delay = Math.min(2 * delay, LONGEST_PAUSE)) {
     try {
       const found = await within(Math.max(0, deadline - performance.now()), rendezvous.find())
       if (found === undefined) throw new Error('not all ranks have come')
@@ -262,12 +262,12 @@ async function approach(
       reason = error instanceof Error ? error.message : String(error)
     }
     log.debug({ reason }, 'not found yet')
-    if (performance.now() + pause > deadline)
+    if (performance.now() + delay > deadline)
       throw new Error(
         `rank 0, where the ranks meet, was not reached within ${patience} s: ${reason}; it may have failed before (see what it ` +
           'printed), or a firewall keeps this process out',
       )
-    await timers.setTimeout(pause)
+    await pause(delay)
   }
 }
 

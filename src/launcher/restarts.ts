@@ -2,7 +2,6 @@
  * Runs a job again until it is done: after a failure, as often as `--restarts` allows, and when it moves to other hosts or to
  * another number of ranks. A job whose program uses `zmpi/resume` goes on from its saved state, any other begins anew.
  */
-import { promises as timers } from 'node:timers'
 import { readOr } from '../errors.ts'
 import type { FailureCause } from './ending.ts'
 import { readTextFile } from './hosts.ts'
@@ -13,6 +12,7 @@ import { thisMachine } from './machine.ts'
 import { UsageError } from './option-table.ts'
 import { planJob, type Plan } from './plan.ts'
 import { counted, shortened } from '../text.ts'
+import { pause } from '../timers.ts'
 
 /** Most hosts that a line names. */
 const MOST_HOSTS = 8
@@ -35,7 +35,7 @@ export async function runAgain(
     // A signal between two runs ends this process.
     job = () => undefined
     // By then, the agents of a lost host have ended their ranks.
-    if (result.failure?.kind === 'hosts') await timers.setTimeout(first.options.lease * 1000)
+    if (result.failure?.kind === 'hosts') await pause(first.options.lease * 1000)
     runs.next(result.failure)
   }
 }

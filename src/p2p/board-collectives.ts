@@ -6,7 +6,7 @@
  * deadlock reports work as they do for messages.
  */
 import { MpiError } from '../errors.ts'
-import { setImmediate, type SharedBoard } from '../transport/transport.ts'
+import type { SharedBoard } from '../transport/transport.ts'
 import { byteLengthOf, type TypedArray } from '../wire/types.ts'
 import type { Disagreement } from './disagreement.ts'
 import { callFacts, causeOfLoss, waitText, type CallSite, type CallSites, type Cause, type Scope } from './operation.ts'

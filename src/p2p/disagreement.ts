@@ -12,7 +12,6 @@ import type { Arrival } from './arrival.ts'
 import type { Scope } from './operation.ts'
 import type { PostedReceive } from './receive.ts'
 import type { Outstanding } from './waits.ts'
-import { clearTimeout, setTimeout } from '../transport/transport.ts'
 
 /** Another rank to which this class can write. */
 interface Correspondent {

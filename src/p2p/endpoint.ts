@@ -8,7 +8,7 @@
  * a message from there to the `Inbox`, which pairs it with a receive.
  */
 import { MpiError } from '../errors.ts'
-import { setImmediate, type Receiver, type Transport } from '../transport/transport.ts'
+import type { Receiver, Transport } from '../transport/transport.ts'
 import type { Body } from '../wire/body.ts'
 import { Codec } from '../wire/codec.ts'
 import { Header, Kind } from '../wire/header.ts'

@@ -3,7 +3,6 @@ import { readFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
 import { MpiError, type MpiErrorCode, type MpiErrorFacts } from '../errors.ts'
 import { ownFile } from '../package.ts'
-import { setTimeout } from '../transport/transport.ts'
 import { ANY_SOURCE, ANY_TAG, type Envelope } from '../wire/types.ts'
 
 /** The name and the numbering of a communicator. */

@@ -1,5 +1,5 @@
 /** Sends that have not left at once, and the memory in which their payloads wait. */
-import { clearTimeout, setTimeout, type Transport } from '../transport/transport.ts'
+import type { Transport } from '../transport/transport.ts'
 import { byteLengthOf, bytesOf } from '../wire/types.ts'
 import type { CallSite, DescribedSend, Scope } from './operation.ts'
 import type { Outstanding } from './waits.ts'

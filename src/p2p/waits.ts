@@ -1,6 +1,7 @@
 /** Operations that wait: what may end them early, how many there are, which memory they use, and whether a receive polls first. */
 import { onAbort } from '../abort.ts'
 import { isTimed } from '../node-internals.ts'
+import { LONGEST_DELAY, onTimeout } from '../timers.ts'
 import type { Transport } from '../transport/transport.ts'
 import type { Cause } from './operation.ts'
 
@@ -12,8 +13,6 @@ export interface Limits {
   /** When the time is over, by `performance.now()`: set where several operations share one timeout. */
   readonly deadline?: number | undefined
 }
-
-const LONGEST = 2 ** 31 - 1
 
 /** Calls `fire` at most once. Returns what stops the watch. */
 export type Supervise = (limits: Limits, fire: (cause: Cause) => void) => () => void
@@ -27,20 +26,18 @@ export class Supervision {
   }
 
   readonly supervise: Supervise = (limits, fire) => {
-    const { signal, timeout } = limits
+    const { signal, timeout, deadline } = limits
     this.#watches++
-    const timer =
+    const timeOut = (): void => {
+      stop()
+      fire({ code: 'ERR_TIMEOUT', text: `timed out after ${timeout} ms` })
+    }
+    const forgetTimeout =
       timeout === undefined
         ? undefined
-        : setTimeout(
-            () => {
-              stop()
-              fire({ code: 'ERR_TIMEOUT', text: `timed out after ${timeout} ms` })
-            },
-            limits.deadline === undefined ? timeout : limits.deadline - performance.now(),
-          )
+        : onTimeout(deadline === undefined ? timeout : deadline - performance.now(), timeOut)
     // Node.js does not wait for the timer of `AbortSignal.timeout()`. An operation waits for it.
-    const life = signal !== undefined && isTimed(signal) ? setInterval(() => {}, LONGEST) : undefined
+    const life = signal !== undefined && isTimed(signal) ? setInterval(() => {}, LONGEST_DELAY) : undefined
     let isOver = false
     const abort = (): void => {
       if (isOver) return
@@ -51,7 +48,7 @@ export class Supervision {
       if (isOver) return
       isOver = true
       this.#watches--
-      if (timer !== undefined) clearTimeout(timer)
+      forgetTimeout?.()
       clearInterval(life)
       forgetSignal?.()
     }

@@ -12,7 +12,6 @@ import type { SavingOrder, SavingReport } from './saving.ts'
 import { descriptorOf } from '../node-internals.ts'
 import type { Protection } from '../transport/zeromq/keys.ts'
 import type { RankEnvironment } from './environment.ts'
-import { clearTimeout, setImmediate, setTimeout } from '../transport/timers.ts'
 
 /** From a rank to its agent. `I` is the rank. */
 export type RankMessage =

@@ -7,7 +7,6 @@ import { createHash, randomBytes } from 'node:crypto'
 import { readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
 import { constants } from 'node:os'
 import { basename, join, resolve as resolvePath } from 'node:path'
-import { setImmediate as turn, setTimeout as pause } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { crc32 } from 'node:zlib'
 import { session } from '../bootstrap/world.ts'
@@ -19,6 +18,7 @@ import { JobRuns, Looks } from '../launcher/looks.ts'
 import { checkSpelling } from '../nearest.ts'
 import type { SavingOrder, SavingReport } from '../protocol/saving.ts'
 import { counted, quoteForShell } from '../text.ts'
+import { nextTurn, pause } from '../timers.ts'
 import type { TypedArray } from '../wire/types.ts'
 import { createArray, describePart, readStatePart, type Content, type Description, type StoredArray } from './files.ts'
 import { restoreState, type Rows } from './snapshot.ts'
@@ -223,7 +223,7 @@ class ResumedLoop {
     if (this.#step >= this.#limit || performance.now() > this.#turned + TURN) {
       if (this.#hasLeft) return OVER
       // zmpirun and signals are heard.
-      await turn()
+      await nextTurn()
       this.#turned = performance.now()
       while (this.#step >= this.#limit) {
         const step = this.#step

@@ -1,5 +1,4 @@
 /** The program of a rank of a session: runs one function after the other, until the session ends. */
-import { setTimeout as pause } from 'node:timers/promises'
 import { snapshot } from '../bootstrap/blocked-detector.ts'
 import { session, worldOf } from '../bootstrap/world.ts'
 import { Context } from '../comm/group.ts'
@@ -7,8 +6,8 @@ import * as zmpi from '../index.ts'
 import { CHANGES } from '../p2p/operation.ts'
 import { describeThrown } from '../tasks/thrown.ts'
 import { unpackItem, type Item } from '../tasks/values.ts'
+import { pause } from '../timers.ts'
 import { createFile } from '../transport/shared-memory/memory-file.ts'
-import { clearTimeout, setTimeout } from '../transport/timers.ts'
 import { packNamed, type CallBody, type NextCall, type RankRequest } from './calls.ts'
 import { explainName, makeFunction, placeOfRun, prepareCompiler, type FunctionText } from './text.ts'
 

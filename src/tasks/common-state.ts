@@ -3,10 +3,10 @@
  * wakes ranks that wait. Else the launcher keeps it (see Keeper).
  */
 import { channel } from 'node:diagnostics_channel'
-import { setImmediate } from 'node:timers/promises'
 import { session } from '../bootstrap/world.ts'
 import { world, type Communicator, type MpiError } from '../index.ts'
 import { shareInProcess } from '../package.ts'
+import { nextTurn } from '../timers.ts'
 import { loadNative, type Mutex, type Native } from '../transport/native.ts'
 import { closeFile, createFile, openFile, type FileOffer } from '../transport/shared-memory/memory-file.ts'
 import { createChanges, Keeper, type Changes, type Words } from './keeper.ts'
@@ -179,7 +179,10 @@ export const TURN = 2
 let turned = 0
 
 export async function giveTurn(): Promise<void> {
-  if (performance.now() - turned > TURN) turned = await setImmediate(performance.now())
+  const now = performance.now()
+  if (now - turned <= TURN) return
+  await nextTurn()
+  turned = now
 }
 
 let waits = 0

@@ -13,7 +13,7 @@
  */
 import { onAbort } from '../abort.ts'
 import { MpiError } from '../errors.ts'
-import { LONGEST_DELAY, setImmediate as inNextTurn } from '../transport/timers.ts'
+import { LONGEST_DELAY } from '../timers.ts'
 import type { CallQueue } from './call-queue.ts'
 import { Takers } from './takers.ts'
 import { nameValue, reviveThrown } from './thrown.ts'
@@ -316,7 +316,7 @@ export class Dealer {
   }
 
   #countFill(time: number): void {
-    if (this.#fillTime === 0) inNextTurn(this.#beginTurn)
+    if (this.#fillTime === 0) setImmediate(this.#beginTurn)
     this.#fillTime += time
   }
 

@@ -8,12 +8,10 @@
 import { writeSync } from 'node:fs'
 import type { Socket } from 'node:net'
 import { join } from 'node:path'
-import { performance } from 'node:perf_hooks'
 import { descriptorOf } from '../node-internals.ts'
 import { LARGE, SLICE, slicesOf, type Enclosure, type StateRequest } from '../protocol/control.ts'
 import { loadNative, type Native } from '../transport/native.ts'
 import type { FileOffer } from '../transport/shared-memory/memory-file.ts'
-import { setImmediate as inNextTurn } from '../transport/timers.ts'
 import type { ShareRequest } from './pool-state.ts'
 import { RoomFile } from './rooms.ts'
 import { codec, encodeRecord, HEAD_BYTES as RECORD_HEAD, type Encoded } from './values.ts'
@@ -204,7 +202,7 @@ export class PoolConnection {
     if (!this.#wasQuick) return
     this.#open(words)
     // A task may have called `setImmediate`. Polling begins anew, so that this callback runs before the next task.
-    inNextTurn(this.#poll, ++this.#polling)
+    setImmediate(this.#poll, ++this.#polling)
   }
 
   #open(words: Int32Array): void {
@@ -220,7 +218,7 @@ export class PoolConnection {
     if ((words[state] as number) >= 0) (loadNative() as Native).yield()
     if ((words[state] as number) < 0 || performance.now() >= this.#deadline) return this.collect()
     this.#open(words)
-    inNextTurn(this.#poll, polling)
+    setImmediate(this.#poll, polling)
   }
 
   /** Closes the mailbox, and takes its message if it has one. */

@@ -4,7 +4,7 @@ import { inspect, types } from 'node:util'
 import { onAbort } from '../abort.ts'
 import { MpiError } from '../errors.ts'
 import { misspeltOption } from '../nearest.ts'
-import { LONGEST_DELAY, setImmediate as inNextTurn } from '../transport/timers.ts'
+import { LONGEST_DELAY, onTimeout } from '../timers.ts'
 import type { Dealer } from './dealer.ts'
 import { refuseNested } from './server.ts'
 import { nameValue } from './thrown.ts'
@@ -140,10 +140,10 @@ class CallSource implements Source {
         const text = `the task ${task} was refused: ${queueLimit} calls wait for a rank already (queueLimit)`
         return reject(new MpiError('ERR_BUSY', text, { operation: task }))
       }
-      let timer: NodeJS.Timeout | undefined
+      let forgetTimeout: (() => void) | undefined
       let forgetSignal: (() => void) | undefined
       const settled = (): void => {
-        clearTimeout(timer)
+        forgetTimeout?.()
         forgetSignal?.()
         dealer.forget(fail)
       }
@@ -174,7 +174,8 @@ class CallSource implements Source {
       if (signal?.aborted === true && !call.isOver) abort()
       if (call.isOver) return
       call.isLimited = signal !== undefined || timeout !== undefined
-      if (timeout !== undefined) timer = setTimeout(end, timeout, 'ERR_TIMEOUT', `timed out after ${timeout} ms`)
+      if (timeout !== undefined)
+        forgetTimeout = onTimeout(timeout, () => end('ERR_TIMEOUT', `timed out after ${timeout} ms`))
       if (signal !== undefined) forgetSignal = onAbort(signal, abort)
       call.isUncopied = (copyArguments ?? this.#defaults.copyArguments) === false
       // The queue makes a copy itself, which lasts until a worker takes the call.
@@ -328,7 +329,7 @@ class MapItems implements Source {
     }
     this.#isAsking = true
     try {
-      while (this.#keep(await this.#source.items.next(), most)) turn ??= inNextTurn(offer)
+      while (this.#keep(await this.#source.items.next(), most)) turn ??= setImmediate(offer)
     } catch (error) {
       this.fail(error)
     }

@@ -1,6 +1,5 @@
 /** Runs pieces of work in the process that has the tasks, and answers for them. */
 import { AsyncResource } from 'node:async_hooks'
-import { performance } from 'node:perf_hooks'
 import type { Piece, Reply } from './work.ts'
 import { describeThrown, nameValue } from './thrown.ts'
 import { copyLast } from './values.ts'

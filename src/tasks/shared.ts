@@ -2,10 +2,10 @@
  * `zmpi/shared`: counters, locks, queues and arrays that all ranks of a communicator use. Every rank calls the function that makes
  * one. None of them needs another rank to answer.
  */
-import { setTimeout as pause } from 'node:timers/promises'
 import { inspect } from 'node:util'
 import { session } from '../bootstrap/world.ts'
 import { MpiError, world, type Communicator } from '../index.ts'
+import { pause } from '../timers.ts'
 import { create, keeper, TURN } from './common-state.ts'
 import type { Changes } from './keeper.ts'
 import { encodeRecord, unpackItem, type Copy, type Item } from './values.ts'

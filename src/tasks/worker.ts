@@ -2,14 +2,13 @@
 import { readFileSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import { connect } from 'node:net'
-import { setImmediate } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { session } from '../bootstrap/world.ts'
 import { allowFailure, MpiError, version, world } from '../index.ts'
 import { LARGE, type Enclosure } from '../protocol/control.ts'
+import { nextTurn } from '../timers.ts'
 import { loadNative } from '../transport/native.ts'
 import { closeFile, createFile } from '../transport/shared-memory/memory-file.ts'
-import { setImmediate as inNextTurn } from '../transport/timers.ts'
 import { hasSurplus, leavePlace, takeCall } from './call-queue.ts'
 import { Topic, PoolConnection, socketPath, writeTo, type Exchange, type WriteBytes } from './pool-connection.ts'
 import { shareWithPool } from './pool-state.ts'
@@ -104,7 +103,7 @@ function hasNews(): boolean {
 
 /** The event loop has a turn between two calls of a place. So timers run, and an error that a task has left behind costs no other call. */
 function goOnSoon(): void {
-  if (!isGoingOn) inNextTurn(goOn)
+  if (!isGoingOn) setImmediate(goOn)
   isGoingOn = true
 }
 
@@ -136,8 +135,8 @@ function takeCalls(permits: number): void {
 /** Whether the other items of a piece are needed. */
 async function isNeeded(id: number): Promise<boolean> {
   // After the second one, all that had arrived was read.
-  await setImmediate()
-  await setImmediate()
+  await nextTurn()
+  await nextTurn()
   return needed.get(id) === true
 }
 

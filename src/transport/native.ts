@@ -6,7 +6,6 @@ import { closeSync, existsSync, openSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import { join } from 'node:path'
 import { installationOf } from '../package.ts'
-import { setImmediate } from './timers.ts'
 
 /** The smallest array that is moved to huge pages, as in NumPy. */
 const LEAST_BYTES = 4 * 1024 * 1024

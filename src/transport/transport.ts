@@ -17,8 +17,6 @@ import { Header, isWanted } from '../wire/header.ts'
 import { bytesOf } from '../wire/types.ts'
 import type { SharedBoard } from './shared-memory/board.ts'
 
-export { clearTimeout, setImmediate, setTimeout } from './timers.ts'
-
 export type { SharedBoard }
 
 export interface Receiver {

@@ -8,7 +8,6 @@
  * Even if packets keep arriving, the event loop gets a turn about every millisecond. `listen` never polls itself, so the program's
  * synchronous code runs first.
  */
-import { setImmediate } from './timers.ts'
 
 interface Waiter {
   /** Polls at most `times` times. Delivers what has arrived. Returns true if there was anything. */

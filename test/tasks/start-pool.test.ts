@@ -70,6 +70,11 @@ describe('a pool that a program starts', function () {
       expect(await stderr).not.to.match(/\(node:\d+\)/)
     })
 
+  it('serves a test whose timers are fake @more', async () => {
+    const { ended, stdout, stderr } = start('', 'fake-timers.js')
+    expect([await ended, await stdout], await stderr).to.deep.equal([0, 'done\n'])
+  })
+
   it('serves a worker of node:cluster, and its primary sees no socket of the pool @more', async () => {
     const { ended, stdout } = start('', 'in-cluster.js')
     expect([await ended, await stdout]).to.deep.equal([0, '[ 55, 6765 ]\n'])

@@ -9,8 +9,8 @@ import { closeSync, constants, fstatSync, openSync, readFileSync, renameSync, rm
 import { Socket, connect } from 'node:net'
 import { networkInterfaces } from 'node:os'
 import { createInterface } from 'node:readline'
-import { promises as timers } from 'node:timers'
 import type { AddressMeeting, Engine, Meeting, PmiPort, RankPlace, Secret } from '../../bootstrap/engine.ts'
+import { pause } from '../../timers.ts'
 import type { Protection } from '../../transport/zeromq/keys.ts'
 import { createKeys } from '../../transport/zeromq/sockets.ts'
 import { Reaper } from '../reaper.ts'
@@ -77,7 +77,7 @@ const AT_ONCE = 500
 async function addressOf({ host, isSlurmNode }: AddressMeeting): Promise<string> {
   const known = dns.lookup(host)
   if (isSlurmNode !== true) return (await known).address
-  const asked = Promise.race([known, timers.setTimeout(AT_ONCE, undefined)])
+  const asked = Promise.race([known, pause(AT_ONCE).then(() => undefined)])
     .catch(() => undefined)
     .then(async (found) => found ?? dns.lookup(await askSlurm(host)))
   return (await Promise.any([known, asked])).address

@@ -7,7 +7,7 @@ import { createSocket } from 'node:dgram'
 import { promises as dns } from 'node:dns'
 import { BlockList, isIPv6 } from 'node:net'
 import { networkInterfaces, type NetworkInterfaceInfo } from 'node:os'
-import { promises as timers } from 'node:timers'
+import { pause } from '../../timers.ts'
 import { UsageError } from '../option-table.ts'
 
 type Interfaces = Readonly<Record<string, readonly Pick<NetworkInterfaceInfo, 'address' | 'family'>[] | undefined>>
@@ -67,7 +67,7 @@ async function resolveName(host: string): Promise<{ address: string; family: num
       return await dns.lookup(host)
     } catch (error) {
       if ((error as NodeJS.ErrnoException).code !== 'EAI_AGAIN' || performance.now() > deadline) throw error
-      await timers.setTimeout(200 * 2 ** attempt)
+      await pause(200 * 2 ** attempt)
     }
   }
 }

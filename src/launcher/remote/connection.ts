@@ -1,7 +1,6 @@
 /** The connections between a launcher and its agents, over ZeroMQ: the launcher listens, and each agent connects once. */
 import { connect } from 'node:net'
 import { Readable, Writable } from 'node:stream'
-import { promises } from 'node:timers'
 import type { Keys, Protection } from '../../transport/zeromq/keys.ts'
 import { Hub, Spoke } from '../../transport/zeromq/sockets.ts'
 import { hostOf, portOf } from './addresses.ts'
@@ -61,7 +60,7 @@ export class AgentConnections {
         await take(name?.toString() ?? '', isEnd ? undefined : frames)
         if (!isBackground || performance.now() < latest + END_INTERVAL) continue
         // ZeroMQ keeps the process alive while something is to be received, and has no `unref`.
-        await promises.setTimeout(1, undefined, { ref: false })
+        await new Promise((resolve) => setTimeout(resolve, 1).unref())
         latest = performance.now()
       }
     } catch (error) {

@@ -3,7 +3,6 @@
  * reported before any program has run.
  */
 import { join } from 'node:path'
-import { promises as timers } from 'node:timers'
 import { readOr } from '../../errors.ts'
 import type { AgentMessage, Network } from '../../protocol/control.ts'
 import type { Logger } from '../../logger.ts'
@@ -17,6 +16,7 @@ import { isJobDirectory, type Reaper } from '../reaper.ts'
 import { quoteForShell } from '../../text.ts'
 import { AGENT_SCRIPT, outputOf } from '../spawn.ts'
 import { PROTOCOL, decode, sealSecret, type AgentStart, type HostScript, type Report } from '../../protocol/agents.ts'
+import { pause } from '../../timers.ts'
 import { addressOn, anyPort, localAddressTowards } from './addresses.ts'
 import { AgentConnections, type Listener } from './connection.ts'
 import { RemoteHost } from './remote-host.ts'
@@ -182,7 +182,7 @@ export class Fleet implements Agent {
       }
     }
     const workers = Promise.all(Array.from({ length: Math.min(AT_ONCE, groups.length) }, work))
-    await Promise.race([workers, first.then(() => timers.setTimeout(TOGETHER))])
+    await Promise.race([workers, first.then(() => pause(TOGETHER))])
     return failures
   }
 
@@ -207,10 +207,10 @@ export class Fleet implements Agent {
           const silent = hosts.filter((host) => this.#hosts.get(nameOf(host))?.isConnected !== true)
           return [{ hosts: silent, reason: `has not answered within ${startLimit} s`, words: start.lines.slice(-LAST) }]
         }
-        const pause = FIRST_PAUSE * 2 ** attempt * (0.5 + Math.random())
-        const isLast = attempt === ATTEMPTS || performance.now() + pause > deadline
+        const delay = FIRST_PAUSE * 2 ** attempt * (0.5 + Math.random())
+        const isLast = attempt === ATTEMPTS || performance.now() + delay > deadline
         if (isLast || starter.isPassing?.(end, start.lines) !== true) return explainEnd(start.lines, end, hosts)
-        await timers.setTimeout(pause)
+        await pause(delay)
       }
       return []
     } catch (error) {

@@ -5,7 +5,6 @@
  */
 import { randomBytes } from 'node:crypto'
 import type { DescriptorWatch, Native, Pinned } from '../native.ts'
-import { clearTimeout, setTimeout } from '../timers.ts'
 import { EMPTY_RECORD, KEY_BYTES, Opener, Sealer, type Ciphers } from './records.ts'
 import type { PortRange, Sockets } from './sockets.ts'
 

@@ -11,7 +11,6 @@
 import { bodyOf, type Body } from '../../wire/body.ts'
 import { Header, Kind, bodyBytes } from '../../wire/header.ts'
 import type { DescriptorWatch, Native } from '../native.ts'
-import { setTimeout } from '../timers.ts'
 import type { FastPath, Packet, PacketLimits, QueuedPacket, Receiver, Transport } from '../transport.ts'
 import { DEFAULT_SPIN, Waiting, type Companion } from '../waiting.ts'
 import { ZEROMQ_LIMITS } from '../zeromq/keys.ts'

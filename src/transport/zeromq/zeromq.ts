@@ -14,7 +14,6 @@ import type { PacketLimits, Receiver, Transport } from '../transport.ts'
 import { CopyPool, LentCopies, Packer, SMALL, acknowledgement, bareAcknowledgement, isBare, unpack } from './frames.ts'
 import { ZEROMQ_LIMITS, type Protection } from './keys.ts'
 import { ReceivingSocket, Outlet, prepareSockets, type Frames, waitForSending } from './sockets.ts'
-import { setImmediate, setTimeout } from '../timers.ts'
 
 type WholeMessage = Uint8Array | [header: Uint8Array, body: Uint8Array]
 

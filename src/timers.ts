@@ -1,0 +1,47 @@
+/**
+ * The timers and the clock of Node as they were when zmpi was loaded. Tests of programs replace the global ones by fake ones, which stand
+ * still, but messages, pools and jobs must go on.
+ *
+ * Other modules write `setTimeout` or `performance` without an import. The build (.bundle.mjs) gives them those of this file.
+ */
+import { performance as clock } from 'node:perf_hooks'
+import timers from 'node:timers'
+import { shareInProcess } from './package.ts'
+
+/** Not from `globalThis`, where Jest and jsdom replace the timers even before the program loads. */
+const real = shareInProcess('timers and clock', () => {
+  const { clearImmediate, clearInterval, clearTimeout, setImmediate, setInterval, setTimeout } = timers
+  return {
+    ...{ clearImmediate, clearInterval, clearTimeout, setImmediate, setInterval, setTimeout },
+    performance: { now: clock.now.bind(clock), timeOrigin: clock.timeOrigin },
+    queueMicrotask: globalThis.queueMicrotask,
+  }
+})
+
+export const clearImmediate: typeof timers.clearImmediate = real.clearImmediate
+export const clearInterval: typeof timers.clearInterval = real.clearInterval
+export const clearTimeout: typeof timers.clearTimeout = real.clearTimeout
+export const performance: Pick<typeof clock, 'now' | 'timeOrigin'> = real.performance
+export const queueMicrotask: typeof globalThis.queueMicrotask = real.queueMicrotask
+export const setImmediate: typeof timers.setImmediate = real.setImmediate
+export const setInterval: typeof timers.setInterval = real.setInterval
+export const setTimeout: typeof timers.setTimeout = real.setTimeout
+
+/** Milliseconds. Node runs a timer with a longer delay at once. */
+export const LONGEST_DELAY = 2 ** 31 - 1
+
+/** Waits for the `timeout` of a call with the program's timers, so that its tests can let that time pass. Returns what stops the timer. */
+export function onTimeout(milliseconds: number, listener: () => void): () => void {
+  const { clearTimeout: stop, setTimeout: start } = globalThis
+  const timer = start(listener, milliseconds)
+  return () => stop(timer)
+}
+
+export function pause(milliseconds: number): Promise<void> {
+  return new Promise((resolve) => setTimeout(resolve, milliseconds))
+}
+
+/** Resolves in the next turn of the event loop. */
+export function nextTurn(): Promise<void> {
+  return new Promise((resolve) => setImmediate(resolve))
+}

@@ -1,0 +1,23 @@
+// The test of a server uses its pool while timers and clock are fake. Only the `timeout` of a call follows them.
+import { deepEqual, equal, rejects } from 'node:assert/strict'
+import { mock } from 'node:test'
+import { startPool } from 'zmpi/pool'
+
+mock.timers.enable({ apis: ['setTimeout', 'setInterval', 'setImmediate', 'Date'] })
+mock.method(performance, 'now', () => 1)
+
+const pool = await startPool<typeof import('./work.ts')>(new URL('work.js', import.meta.url), { ranks: 1 })
+const { tasks } = pool
+deepEqual(await tasks.fibonacci.map([10, 20]), [55, 6765])
+
+const first = await tasks.pid()
+process.kill(first, 'SIGKILL')
+equal((await tasks.pid.run([], { retries: 1 })) === first, false)
+
+const endless = tasks.spin.run([], { timeout: 3_600_000 })
+mock.timers.tick(3_600_000)
+await rejects(endless, { code: 'ERR_TIMEOUT' })
+equal(await tasks.fibonacci(10), 55)
+
+await pool.close()
+console.log('done')
