@@ -184,6 +184,8 @@ export class Job {
    */
   kill(rank: number, mostGrace = Infinity): void {
     if (this.#record(rank).pid === undefined) return this.end()
+    // Its end is no failure, even if it has not come far enough to allow that itself.
+    this.#record(rank).isExpendable = true
     const send = (signal: NodeJS.Signals): void => {
       if (this.#record(rank).isRunning) this.#agent.tell(rank, [{ type: 'signal', signal }])
     }

@@ -75,6 +75,11 @@ describe('a pool that a program starts', function () {
     expect([await ended, await stdout], await stderr).to.deep.equal([0, 'done\n'])
   })
 
+  it('reports no failure if it ends a rank that is still starting @more', async () => {
+    const { ended, stdout, stderr } = start('', 'ends-early.js')
+    expect([await ended, await stdout, await stderr]).to.deep.equal([0, 'done\n', ''])
+  })
+
   it('serves a worker of node:cluster, and its primary sees no socket of the pool @more', async () => {
     const { ended, stdout } = start('', 'in-cluster.js')
     expect([await ended, await stdout]).to.deep.equal([0, '[ 55, 6765 ]\n'])
