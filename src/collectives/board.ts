@@ -5,6 +5,7 @@
  * `run` runs a collective there. Methods that may have to wait return a promise, or undefined if there is nothing to wait for.
  */
 import { MpiError } from '../errors.ts'
+import { isPromise } from '../globals.ts'
 import type { VectorMemory } from '../vector-memory.ts'
 import { byteLengthOf, type TypedArray } from '../wire/types.ts'
 import { piecesOf } from './blocks.ts'
@@ -84,7 +85,7 @@ export function runOnBoard<C extends { isOnBoard?: boolean }, A extends readonly
     return board.fail(channel, error)
   }
   const later = result
-  if (later instanceof Promise) return runLater<C, A, T>(later, channel, board, atOnce, () => later, rest)
+  if (isPromise(later)) return runLater<C, A, T>(later, channel, board, atOnce, () => later, rest)
   board.end()
   return result === undefined ? (OVER as Promise<T>) : Promise.resolve(result)
 }

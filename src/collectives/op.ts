@@ -2,6 +2,7 @@
  * The reduction operators. The built-in ones check their operands before anything is sent (`operandOf`) and work in place on
  * typed arrays (`kernelFor`). An operator must be associative; fold-order.ts says in which order it meets the values.
  */
+import { isPromise } from '../globals.ts'
 import { shareInProcess } from '../package.ts'
 import { isTypedArray, type TypedArray } from '../wire/types.ts'
 import { allocateLike, concatenate, copyOf, describeValue, sameType, describeKind } from './array.ts'
@@ -164,8 +165,8 @@ export function applyOp<T>(op: Op<T>, a: T, b: T): T {
   // Of operands that may be undefined, an operator may return one.
   if (result === undefined && a !== undefined && b !== undefined)
     throw new TypeError('it returned undefined; it has to return the combined value, as (a, b) => a + b does')
-  if (result instanceof Promise || typeof result === 'function' || typeof result === 'symbol')
-    throw new TypeError(`it returned a ${result instanceof Promise ? 'promise' : typeof result}, not a value`)
+  if (isPromise(result) || typeof result === 'function' || typeof result === 'symbol')
+    throw new TypeError(`it returned a ${isPromise(result) ? 'promise' : typeof result}, not a value`)
   return result
 }
 

@@ -23,6 +23,7 @@ import { Scratch } from '../collectives/scratch.ts'
 import type { Algorithms } from '../collectives/select.ts'
 import type { CollectiveCall, Operation, Signature } from '../collectives/signature.ts'
 import { MpiError } from '../errors.ts'
+import { isPromise } from '../globals.ts'
 import type { BoardCollectives, Round } from '../p2p/board-collectives.ts'
 import type { Endpoint } from '../p2p/endpoint.ts'
 import { captureCallSite, type CallSite } from '../p2p/operation.ts'
@@ -106,7 +107,7 @@ export class CollectiveCalls {
       return this.#count(repeated, result as Promise<T>)
     }
     const channel = this.#begin(call, group, options)
-    if (channel instanceof Promise) return channel
+    if (isPromise(channel)) return channel
     const result = this.#end(channel, perform(channel, group === this.#context ? this.#verbs : verbs, rest))
     const { sites } = this.#context.endpoint()
     return sites.isNoting ? sites.note(result, call.operation, isNeeded(call, channel.rank)) : result

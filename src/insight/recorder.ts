@@ -9,6 +9,7 @@ import { subscribe } from 'node:diagnostics_channel'
 import { PerformanceObserver } from 'node:perf_hooks'
 import type { CartesianCommunicator, Communicator } from '../comm/communicator.ts'
 import type { Part } from '../comm/packing.ts'
+import { isPromise } from '../globals.ts'
 import type { Message } from '../p2p/receive.ts'
 import { encodeCalls, FIELDS, FIRST_COLLECTIVE, RECORDED } from './record.ts'
 import type { Batch, CommunicatorFacts, RecordedOperation } from './record.ts'
@@ -237,7 +238,7 @@ class Recorder {
     const called = performance.now()
     const place = this.#place(code, peer, tag, called)
     const result = run()
-    if (!(result instanceof Promise)) return result
+    if (!isPromise(result)) return result
     const returned = performance.now()
     // The first call of a rank also starts its communication, for which no other rank is to blame.
     const start = this.#count === 0 ? returned : called

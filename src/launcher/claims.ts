@@ -11,9 +11,9 @@ import { hostname } from 'node:os'
 import { join } from 'node:path'
 import { readOr } from '../errors.ts'
 import { makeDirectory } from '../directories.ts'
+import { pause } from '../globals.ts'
 import type { AgentMessage, RankMessage } from '../protocol/control.ts'
 import type { SavingOrder, StateOwner } from '../protocol/saving.ts'
-import { pause } from '../timers.ts'
 import { hostIdentity, readText, sendSignal } from './processes.ts'
 
 /** Milliseconds between two signs that the job lives, without any until another job takes the directory, and between two looks. */

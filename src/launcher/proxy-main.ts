@@ -12,6 +12,7 @@ import { hostname } from 'node:os'
 import { readOr } from '../errors.ts'
 import type { AgentMessage, Entry, RankMessage } from '../protocol/control.ts'
 import { detectEngine, surroundingsOf, type Engine, type RankPlace } from '../bootstrap/engine.ts'
+import { pause } from '../globals.ts'
 import { createLogger, type Logger } from '../logger.ts'
 import { version } from '../package.ts'
 import { createSegment } from '../transport/shared-memory/segment.ts'
@@ -24,7 +25,6 @@ import { hostIdentity, sendSignal, within } from './processes.ts'
 import { addressOn, hostOf, localAddressTowards } from './remote/addresses.ts'
 import { LauncherConnection } from './remote/connection.ts'
 import { PROTOCOL, type Order, type Registrant } from '../protocol/agents.ts'
-import { pause } from '../timers.ts'
 
 const RANK_FD = 3
 /** Milliseconds in which the rank may end by itself before it gets a signal. */

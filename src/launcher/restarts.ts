@@ -3,6 +3,7 @@
  * another number of ranks. A job whose program uses `zmpi/resume` goes on from its saved state, any other begins anew.
  */
 import { readOr } from '../errors.ts'
+import { pause } from '../globals.ts'
 import type { FailureCause } from './ending.ts'
 import { readTextFile } from './hosts.ts'
 import type { Job, JobResult } from './job.ts'
@@ -12,7 +13,6 @@ import { thisMachine } from './machine.ts'
 import { UsageError } from './option-table.ts'
 import { planJob, type Plan } from './plan.ts'
 import { counted, shortened } from '../text.ts'
-import { pause } from '../timers.ts'
 
 /** Most hosts that a line names. */
 const MOST_HOSTS = 8

@@ -2,6 +2,7 @@
 import { readFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
 import { MpiError, type MpiErrorCode, type MpiErrorFacts } from '../errors.ts'
+import { NativePromise } from '../globals.ts'
 import { ownFile } from '../package.ts'
 import { ANY_SOURCE, ANY_TAG, type Envelope } from '../wire/types.ts'
 
@@ -76,7 +77,7 @@ interface NotedCall {
 }
 
 /** Notes whether something waits for it: `await`, `then`, `Promise.all` and all others first read the `constructor` of a promise. */
-export class NotedResult<T> extends Promise<T> {
+export class NotedResult<T> extends NativePromise<T> {
   readonly #call: NotedCall
 
   constructor(result: Promise<T>, call: NotedCall) {

@@ -1,7 +1,7 @@
 /** Operations that wait: what may end them early, how many there are, which memory they use, and whether a receive polls first. */
 import { onAbort } from '../abort.ts'
+import { LONGEST_DELAY, onTimeout } from '../globals.ts'
 import { isTimed } from '../node-internals.ts'
-import { LONGEST_DELAY, onTimeout } from '../timers.ts'
 import type { Transport } from '../transport/transport.ts'
 import type { Cause } from './operation.ts'
 

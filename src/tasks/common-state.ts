@@ -4,9 +4,9 @@
  */
 import { channel } from 'node:diagnostics_channel'
 import { session } from '../bootstrap/world.ts'
+import { nextTurn } from '../globals.ts'
 import { world, type Communicator, type MpiError } from '../index.ts'
 import { shareInProcess } from '../package.ts'
-import { nextTurn } from '../timers.ts'
 import { loadNative, type Mutex, type Native } from '../transport/native.ts'
 import { closeFile, createFile, openFile, type FileOffer } from '../transport/shared-memory/memory-file.ts'
 import { createChanges, Keeper, type Changes, type Words } from './keeper.ts'

@@ -13,7 +13,7 @@
  */
 import { onAbort } from '../abort.ts'
 import { MpiError } from '../errors.ts'
-import { LONGEST_DELAY } from '../timers.ts'
+import { LONGEST_DELAY } from '../globals.ts'
 import type { CallQueue } from './call-queue.ts'
 import { Takers } from './takers.ts'
 import { nameValue, reviveThrown } from './thrown.ts'

@@ -4,8 +4,8 @@
  */
 import { inspect } from 'node:util'
 import { session } from '../bootstrap/world.ts'
+import { pause } from '../globals.ts'
 import { MpiError, world, type Communicator } from '../index.ts'
-import { pause } from '../timers.ts'
 import { create, keeper, TURN } from './common-state.ts'
 import type { Changes } from './keeper.ts'
 import { encodeRecord, unpackItem, type Copy, type Item } from './values.ts'

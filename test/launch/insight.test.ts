@@ -25,6 +25,13 @@ describe('--stats and --trace', () => {
         .and.to.match(/receive at chain\.ts:18: rank \d/)
     })
 
+  it('count all calls of a program that has replaced Promise @more', async () => {
+    const { code, stderr } = await zmpirun(['-n', '2', '--stats', program('other-promise.mjs')])
+    expect(code, stderr).to.equal(0)
+    expect(stderr).to.match(/% +0 +600 /)
+    expect(stderr).not.to.match(/warning/)
+  })
+
   it('name the rank that is late @more', async () => {
     const { stderr } = await zmpirun(['-n', '2', '--stats', program('late-rank.mjs')])
     expect(stderr).to.match(/allreduce at late-rank\.mjs:7: rank 0 comes [\d.]+ ms late to allreduce/)

@@ -7,7 +7,7 @@ import { createSocket } from 'node:dgram'
 import { promises as dns } from 'node:dns'
 import { BlockList, isIPv6 } from 'node:net'
 import { networkInterfaces, type NetworkInterfaceInfo } from 'node:os'
-import { pause } from '../../timers.ts'
+import { pause } from '../../globals.ts'
 import { UsageError } from '../option-table.ts'
 
 type Interfaces = Readonly<Record<string, readonly Pick<NetworkInterfaceInfo, 'address' | 'family'>[] | undefined>>

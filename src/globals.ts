@@ -1,6 +1,6 @@
 /**
- * The timers and the clock of Node as they were when zmpi was loaded. Tests of programs replace the global ones by fake ones, which stand
- * still, but messages, pools and jobs must go on.
+ * Globals of Node that programs replace. Their tests have fake timers and a fake clock, which stand still, but messages, pools and jobs
+ * must go on. So zmpi keeps those that were there when it was loaded.
  *
  * Other modules write `setTimeout` or `performance` without an import. The build (.bundle.mjs) gives them those of this file.
  */
@@ -44,4 +44,11 @@ export function pause(milliseconds: number): Promise<void> {
 /** Resolves in the next turn of the event loop. */
 export function nextTurn(): Promise<void> {
   return new Promise((resolve) => setImmediate(resolve))
+}
+
+/** zone.js and bluebird replace the global class, but `async` functions still return this one. */
+export const NativePromise = (async () => {})().constructor as PromiseConstructor
+
+export function isPromise(value: unknown): value is Promise<unknown> {
+  return value instanceof NativePromise || value instanceof Promise
 }
