@@ -227,6 +227,11 @@ describe('a pool that a program starts', function () {
       expect(stdout).to.match(/exited with code 13 (on \w+ )?while it loaded \S+never-loads\.mjs/)
     })
 
+  it('ends with its program after it has replaced a rank on another host @more', async () => {
+    const { stdout } = await inShell('timeout 60 "$@"', 'several-jobs.js', '')
+    expect(stdout).to.equal('[ 55, 610, 6765 ]\n'.repeat(2))
+  })
+
   it('says for which ranks it waits if its start takes long @more', async () => {
     const words = [program('slow-start.js')]
     const env = { ...process.env, TMPDIR: directory, XDG_RUNTIME_DIR: undefined, KEEPS_ALIVE: '1' }

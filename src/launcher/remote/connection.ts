@@ -2,7 +2,7 @@
 import { connect } from 'node:net'
 import { Readable, Writable } from 'node:stream'
 import type { Keys, Protection } from '../../transport/zeromq/keys.ts'
-import { Hub, Spoke } from '../../transport/zeromq/sockets.ts'
+import { Hub, Spoke, type Frames } from '../../transport/zeromq/sockets.ts'
 import { hostOf, portOf } from './addresses.ts'
 import { Heartbeat, HeartbeatEcho, Lease, decode, encode } from '../../protocol/agents.ts'
 import type { AgentStart, Order, Received, Report, StreamMessage } from '../../protocol/agents.ts'
@@ -10,8 +10,8 @@ import type { AgentStart, Order, Received, Report, StreamMessage } from '../../p
 /** The longest string of V8. A message can hold a large item of a queue. */
 const LARGEST_MESSAGE = 512 * 1024 * 1024
 
-/** Milliseconds between two moments at which a program may end although agents are connected. Each agent says something each second. */
-const END_INTERVAL = 500
+/** Milliseconds between two pauses in which a program may end although agents are connected, and the length of such a pause. */
+const [END_INTERVAL, END_PAUSE] = [1000, 3]
 
 /** Where agents find the launcher. */
 export type Listener = Pick<AgentStart, 'endpoint' | 'heartbeatPort'>
@@ -22,6 +22,8 @@ export class AgentConnections {
   readonly #secret: string
   readonly #beaten: (name: string) => boolean
   readonly #echoes: HeartbeatEcho[] = []
+  /** By `performance.now()`. */
+  #pauseAt = 0
   #isClosed = false
 
   /** @param beaten the agent of that name has sent a heartbeat; returns whether there is one */
@@ -52,20 +54,29 @@ export class AgentConnections {
     take: (name: string, frames: readonly Buffer[] | undefined) => void | Promise<void>,
     isBackground = false,
   ): Promise<void> {
-    let latest = performance.now()
     try {
       for (;;) {
-        const [name, ...frames] = await this.#hub.receive()
+        const [name, ...frames] = await (isBackground ? this.#receiveInBackground() : this.#hub.receive())
         const isEnd = frames.length === 1 && frames[0]?.length === 0
         await take(name?.toString() ?? '', isEnd ? undefined : frames)
-        if (!isBackground || performance.now() < latest + END_INTERVAL) continue
-        // ZeroMQ keeps the process alive while something is to be received, and has no `unref`.
-        await new Promise((resolve) => setTimeout(resolve, 1).unref())
-        latest = performance.now()
       }
     } catch (error) {
       // A pending receive rejects when its socket is closed.
       if (!this.#isClosed) throw error
+    }
+  }
+
+  /**
+   * ZeroMQ keeps the process alive while something is to be received, and has no `unref`. So this pauses now and then. All jobs of the
+   * process must pause together, as those of a pool that has replaced a rank. So they go by the clock.
+   */
+  async #receiveInBackground(): Promise<Frames> {
+    for (;;) {
+      const left = this.#pauseAt - performance.now()
+      const frames = left > 0 ? await this.#hub.receiveWithin(Math.ceil(left)) : undefined
+      if (frames !== undefined) return frames
+      await new Promise((resolve) => setTimeout(resolve, END_PAUSE).unref())
+      this.#pauseAt = Math.ceil(performance.now() / END_INTERVAL) * END_INTERVAL
     }
   }
 

@@ -85,6 +85,17 @@ export class Hub {
     return this.router.receive()
   }
 
+  /** As `receive`, but resolves with undefined if no message comes in time. Do not mix both. */
+  async receiveWithin(milliseconds: number): Promise<Frames | undefined> {
+    this.router.receiveTimeout = milliseconds
+    try {
+      return await this.router.receive()
+    } catch (error) {
+      if ((error as NodeJS.ErrnoException).code !== 'EAGAIN' || this.router.closed) throw error
+      return undefined
+    }
+  }
+
   /** A message to an unknown name is dropped. */
   send(name: string, frames: readonly Uint8Array[]): void {
     this.router.send([name, ...frames]).catch(() => undefined)
