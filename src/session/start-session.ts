@@ -61,6 +61,7 @@ export async function startSession(settings: SessionSettings = {}): Promise<Sess
   }
   /** Keeps the program alive while a call waits. */
   const alive = setInterval(() => {}, 2 ** 30)
+  void over.then(() => clearInterval(alive))
   let waiting = 0
   const run = async (work: unknown, ...values: readonly unknown[]): Promise<never> => {
     const caller: { readonly stack?: unknown } = {}

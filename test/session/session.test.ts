@@ -181,6 +181,22 @@ describe('a session', function () {
     expect(await Promise.all(outputs)).to.deep.equal([waits, runs, waits, runs])
   })
 
+  it('leaves no memory in its program when it is closed @more', async () => {
+    const script = `import { setImmediate } from 'node:timers/promises'
+      import { startSession } from 'zmpi/session'
+      async function use() {
+        const { run, close } = await startSession({ ranks: 1 })
+        await close()
+        return new WeakRef(run)
+      }
+      const run = await use()
+      while (run.deref() !== undefined) await setImmediate().then(() => gc())
+      console.log('collected')`
+    const words = ['--expose-gc', '--input-type=module', '-e', script]
+    const child = spawn(process.execPath, words, { cwd: ROOT, timeout: 30_000 })
+    expect(await text(child.stdout)).to.equal('collected\n')
+  })
+
   it('serves a REPL, and ends with it @more', async () => {
     const cells = [
       `const { startSession } = await import('zmpi/session')`,
