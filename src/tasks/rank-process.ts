@@ -257,7 +257,10 @@ function loadingFailure(file: string, error: unknown): string {
   return `${file} does not load: ${message}${isCompiling && /\.[cm]?tsx?$/.test(file) ? advice : ''}`
 }
 
+/** It is true if the pool does not start, but not if a single rank cannot be replaced. */
+export const ALL_ENDED = 'the ranks of the pool have ended: '
+
 export function endOf(how: string, cause?: unknown): MpiError {
   const facts = cause === undefined ? {} : { cause }
-  return new MpiError('ERR_LAUNCH', `the ranks of the pool have ended: ${how}`, facts)
+  return new MpiError('ERR_LAUNCH', ALL_ENDED + how, facts)
 }

@@ -17,7 +17,7 @@ import { CallQueue } from './call-queue.ts'
 import { Dealer } from './dealer.ts'
 import { socketPath, type PoolRequest } from './pool-connection.ts'
 import { PoolState } from './pool-state.ts'
-import { endOf, GRACE, RankProcess } from './rank-process.ts'
+import { ALL_ENDED, endOf, GRACE, RankProcess } from './rank-process.ts'
 import { checkSettings, createRemotes, POOL_OPTIONS, type PoolOptions, type Remotes } from './remotes.ts'
 import { RoomFile } from './rooms.ts'
 
@@ -376,7 +376,8 @@ class RankPool {
     await (this.#attempts[rank] ??= new Attempts()).make(
       async () => void (await this.#launch(rank)),
       () => this.#closed !== undefined,
-      (text) => this.say(`rank ${rank} could not be replaced, and the pool tries again: ${text}`),
+      (text) =>
+        this.say(`rank ${rank} could not be replaced, and the pool tries again: ${text.replace(ALL_ENDED, '')}`),
     )
   }
 

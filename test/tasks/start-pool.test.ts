@@ -174,6 +174,7 @@ describe('a pool that a program starts', function () {
   it('gives one array to ranks that are all on one other host, and no other one to a new rank @more', async () => {
     const said = await untilRefusal(program('replacing.js'), 'array')
     expect(said).to.include('a new rank cannot get sharedArray(Int32Array, 1) from a pool on another host')
+    expect(said).not.to.include('have ended')
   })
 
   it('says so if its working directory is gone, and goes on when it is back @more', async () => {
