@@ -21,7 +21,7 @@ interface Pool {
 
 const CONCURRENCY = 20
 /** Rounds of at least 10,000 calls: see `warmUp`. */
-const WARM_ROUNDS: Readonly<Record<string, number>> = { waiting: 100, idle: 100, requests: 30 }
+const WARM_ROUNDS: Readonly<Record<string, number>> = { call: 20_000, waiting: 100, idle: 100, requests: 30 }
 
 /** @param concurrency tasks that a worker runs at once */
 const POOLS: Readonly<Record<string, (workers: number, concurrency: number) => Promise<Pool>>> = {

@@ -35,7 +35,7 @@ export function taskWorks(mode: Mode): Work[] {
     },
     ...SERVER_WORKS.map(({ work, title, size }) => ({
       ...({ name: `pool-${work}`, title, group: `pool-${work}`, work, payload: 'record', unit: 'ms' } as const),
-      ...({ measure: 'report', repeats, ranks: [3], firstWarmup: 0 } as const),
+      ...({ measure: 'report', repeats, ranks: [2, 3], firstWarmup: 0 } as const),
       points: [{ size: mode === 'smoke' ? 10 : size, warmup, duration, windows }],
       commands: work === 'map' ? { startPool: serverPool('startPool'), multiprocessing } : serverPools,
     })),
