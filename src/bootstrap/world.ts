@@ -78,6 +78,11 @@ export class DeferredSession implements Process {
     return (this.#session ?? this.#begin()).ask(content, isAwaited)
   }
 
+  /** Sends a request that gets no answer. It is written when the call returns, so the process may exit. */
+  tell(content: unknown): void {
+    this.say({ type: 'request', number: -1, content }, true)
+  }
+
   /** Joins the job, and calls back for each order about saved state. */
   listen(onOrder: (order: SavingOrder) => void): RankSession {
     this.endpoint()

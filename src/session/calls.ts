@@ -1,6 +1,6 @@
 /** The calls of a session: which one runs, and what came of it on each rank. Uses no processes and no sockets. */
 import { MpiError } from '../errors.ts'
-import { reviveThrown, type Thrown } from '../tasks/thrown.ts'
+import { reviveThrown, reviveUncaught, type Thrown } from '../tasks/thrown.ts'
 import { packItem, unpackItem, type Item } from '../tasks/values.ts'
 import { placeOfRun, textOf, type FunctionText } from './text.ts'
 
@@ -13,6 +13,8 @@ export type RankRequest =
   | { readonly type: 'watch'; readonly call: number }
   /** The rank still runs a call that has failed. */
   | { readonly type: 'busy'; readonly place: string }
+  /** This error ends the rank. */
+  | { readonly type: 'uncaught'; readonly reply: Item }
 
 export interface NextCall extends Item {
   readonly call: number
@@ -44,12 +46,13 @@ interface SessionCall {
 
 type RankAnswer = (content: unknown) => void
 
-/** Requests of a rank that wait for an answer, and where it waits although its call has failed. */
+/** Requests of a rank that wait for an answer, where it waits although its call has failed, and the error that has ended it. */
 interface SessionRank {
   next?: { readonly answer: RankAnswer; readonly path: string | undefined } | undefined
   done?: RankAnswer | undefined
   watch?: { readonly answer: RankAnswer; readonly call: number } | undefined
   place?: string | undefined
+  uncaught?: Item
 }
 
 export class SessionCalls {
@@ -102,9 +105,18 @@ export class SessionCalls {
       case 'busy':
         rank.place = request.place
         return true
+      case 'uncaught':
+        rank.uncaught = request.reply
+        return true
       default:
         return false
     }
+  }
+
+  /** The job has ended. If an error has ended the rank that has failed first, that becomes the cause. */
+  async ended(error: MpiError): Promise<void> {
+    const uncaught = this.#ranks.get(error.rank ?? -1)?.uncaught
+    this.fail(uncaught === undefined ? error : Object.assign(error, await reviveUncaught(uncaught)))
   }
 
   /** The session is over. All calls reject with this error. */
@@ -182,7 +194,8 @@ function settle({ outcomes, resolve, reject }: SessionCall): void {
 /** Calls reject with errors of their own, whose stacks show where the program has made them. */
 function errorAt(stack: string, error: unknown): unknown {
   if (!(error instanceof MpiError)) return error
-  const own = new MpiError(error.code, error.message, error.rank === undefined ? {} : { rank: error.rank })
+  const { code, message, rank, cause } = error
+  const own = new MpiError(code, message, { ...(rank !== undefined && { rank }), ...('cause' in error && { cause }) })
   return Object.defineProperty(own, 'stack', { value: `${own.name}: ${own.message}\n${stack}` })
 }
 

@@ -5,7 +5,7 @@ import { Context } from '../comm/group.ts'
 import { pause } from '../globals.ts'
 import * as zmpi from '../index.ts'
 import { CHANGES } from '../p2p/operation.ts'
-import { describeThrown } from '../tasks/thrown.ts'
+import { describeThrown, onUncaught } from '../tasks/thrown.ts'
 import { unpackItem, type Item } from '../tasks/values.ts'
 import { createFile } from '../transport/shared-memory/memory-file.ts'
 import { packNamed, type CallBody, type NextCall, type RankRequest } from './calls.ts'
@@ -83,6 +83,7 @@ async function outcomeOf({ work, values }: CallBody): Promise<Item> {
   }
 }
 
+onUncaught(rank, (reply) => session.tell({ type: 'uncaught', reply } satisfies RankRequest))
 // A function may have left operations that nobody awaits.
 process.on('unhandledRejection', (error) => {
   if (!isFreed(error)) throw error

@@ -50,7 +50,7 @@ export async function startSession(settings: SessionSettings = {}): Promise<Sess
     { output: 'inherit', ...given, ...own, signal: closing.signal },
     { onRequest: (rank, content, answer) => calls.receive(rank, content as RankRequest, answer), onLost() {} },
   ).then(
-    ({ error }) => calls.fail(error ?? new MpiError('ERR_RANK_EXITED', 'the ranks of the session have ended')),
+    ({ error }) => calls.ended(error ?? new MpiError('ERR_RANK_EXITED', 'the ranks of the session have ended')),
     (error: unknown) => calls.fail(error),
   )
   const close = async (): Promise<void> => {

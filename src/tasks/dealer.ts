@@ -17,7 +17,7 @@ import { LONGEST_DELAY } from '../globals.ts'
 import type { CallQueue } from './call-queue.ts'
 import { Takers } from './takers.ts'
 import { nameValue, reviveThrown } from './thrown.ts'
-import { WorkerState, type Readiness, type Reply, type Source, type Work, type Worker } from './work.ts'
+import { WorkerState, type Death, type Readiness, type Reply, type Source, type Work, type Worker } from './work.ts'
 
 /** Milliseconds for the items of a map that travel together, and for the few towards the end. */
 const PIECE_TIME = 4
@@ -562,11 +562,8 @@ export class Dealer {
     worker.end?.(overdue.size > 0 || isBlocked)
   }
 
-  /**
-   * Returns true if the worker was running a task.
-   * @param hasBegun false if it is known that it had not begun the work that was sent last
-   */
-  died(worker: Worker, how: string, hasBegun = true): boolean {
+  /** Returns true if the worker was running a task. */
+  died(worker: Worker, how: string, { hasBegun = true, uncaught }: Death = {}): boolean {
     const state = this.#workers.get(worker)
     this.#takers?.remove(worker)
     if (state === undefined) return false
@@ -575,18 +572,22 @@ export class Dealer {
     const unbegun = !hasBegun || worker.withdraw?.() === true ? state.sent : undefined
     for (const work of state.works.values())
       if (work === unbegun) this.#release(work)
-      else this.#lose(work, `${worker.name} ${how}`)
+      else this.#lose(work, `${worker.name} ${how}`, uncaught)
     this.#deal()
     return state.works.size > (unbegun === undefined ? 0 : 1)
   }
 
   /** The worker of a work has died. The work fails, or waits for another one. */
-  #lose(work: Work, what: string): void {
+  #lose(work: Work, what: string, uncaught?: Death['uncaught']): void {
     if (!work.isOver && ++work.deaths > work.retries) {
       const { task } = work.source
       const tries = work.deaths === 1 ? '' : `, the last of ${work.deaths} attempts`
       const text = `${what} while it ran the task ${task}${tries}`
-      this.#fail(work, new MpiError('ERR_RANK_FAILED', text, { operation: task }))
+      const reject = (facts = {}): void =>
+        work.reject(new MpiError('ERR_RANK_FAILED', text, { operation: task, ...facts }))
+      this.giveUp(work)
+      if (uncaught === undefined) reject()
+      else void uncaught.then(reject)
     }
     this.#release(work)
   }

@@ -14,7 +14,7 @@ import { loadNative, type Native } from '../transport/native.ts'
 import type { FileOffer } from '../transport/shared-memory/memory-file.ts'
 import type { ShareRequest } from './pool-state.ts'
 import { RoomFile } from './rooms.ts'
-import { codec, encodeRecord, HEAD_BYTES as RECORD_HEAD, type Encoded } from './values.ts'
+import { codec, encodeRecord, HEAD_BYTES as RECORD_HEAD, type Encoded, type Item } from './values.ts'
 
 /** The topics of messages. In brackets: its number, and its value. The first seven belong to a piece, whose id they have. */
 export const Topic = Object.freeze({
@@ -56,7 +56,12 @@ export interface Exchange {
 }
 
 /** A request over the launcher. */
-export type PoolRequest = Exchange | ShareRequest | (StateRequest & { readonly kind?: undefined })
+export type PoolRequest =
+  | Exchange
+  | ShareRequest
+  | (StateRequest & { readonly kind?: undefined })
+  /** This error ends the rank. The request gets no answer. */
+  | { readonly kind: 'uncaught'; readonly reply: Item }
 
 /** Where a rank connects that is on the pool's host. */
 export function socketPath(directory: string, rank: number): string {

@@ -158,7 +158,7 @@ function workerOn(ranks: Communicator, rank: number, dealer: Dealer, tasks: Task
         if (!(error instanceof MpiError)) throw error
         if (error.code !== 'ERR_TIMEOUT') {
           const [, how = error.message] = /: rank \d+ (?:has failed \((.*)\))?/s.exec(error.message) ?? []
-          return void dealer.died(worker, how, await hasBegun)
+          return void dealer.died(worker, how, { hasBegun: await hasBegun })
         }
         await dealer.until(() => dealer.isNeeded)
       }

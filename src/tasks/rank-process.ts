@@ -7,9 +7,9 @@ import { LARGE, SLICE, type Enclosure } from '../protocol/control.ts'
 import type { FileOffer } from '../transport/shared-memory/memory-file.ts'
 import type { Dealer } from './dealer.ts'
 import { Topic, PoolConnection, writeTo, type Exchange } from './pool-connection.ts'
-import { reviveThrown, type Thrown } from './thrown.ts'
-import { encodeRecord, packItem } from './values.ts'
-import type { Piece, Readiness, Reply, Worker } from './work.ts'
+import { reviveThrown, reviveUncaught, type Thrown } from './thrown.ts'
+import { encodeRecord, packItem, type Item } from './values.ts'
+import type { Death, Piece, Readiness, Reply, Worker } from './work.ts'
 
 /** Milliseconds in which a rank ends by itself. Then it gets a signal. */
 export const GRACE = 250
@@ -45,7 +45,7 @@ export class RankProcess implements Worker {
   readonly places: number
   /** Resolves with the names of its tasks when it has loaded the module. */
   readonly ready: Promise<readonly string[]>
-  #resolve: (names: readonly string[]) => void = () => {}
+  #resolve: (names: readonly string[] | Promise<never>) => void = () => {}
   /** It will never be ready. */
   reject: (error: unknown) => void = () => {}
   readonly #pool: RankOwner
@@ -69,6 +69,8 @@ export class RankProcess implements Worker {
   #hasNewPiece = false
   /** It has ended without reading all. */
   #hasUnread = false
+  /** The error that ends its process. */
+  #uncaught: Death['uncaught']
   hasReplied = false
   /** The pool has ended it. */
   isEnded = false
@@ -220,13 +222,22 @@ export class RankProcess implements Worker {
     }
   }
 
-  /** Its process has ended. Resolves when all that it had sent was read: with false if it has not read its latest piece. */
-  async ended(): Promise<boolean> {
+  noteUncaught(item: Item): void {
+    this.#uncaught = reviveUncaught(item)
+  }
+
+  /** Its process has ended while it loaded the module. The end of its job does not overtake this reason. */
+  rejectAsDead(text: string): void {
+    this.#resolve(Promise.resolve(this.#uncaught).then((facts) => Promise.reject(endOf(text, facts?.cause))))
+  }
+
+  /** Its process has ended. Resolves when all that it had sent was read. */
+  async ended(): Promise<Death> {
     const socket = this.#socket
     // The socket has an error before it closes, if the rank has left something unread.
     if (socket?.closed === false) await new Promise((resolve) => socket.once('close', resolve))
     this.connection.collect()
-    return !(this.#hasNewPiece && this.#hasUnread)
+    return { hasBegun: !(this.#hasNewPiece && this.#hasUnread), uncaught: this.#uncaught }
   }
 
   /** Blocks this thread until the process has ended, if it is on this host. @param deadline by `performance.now()` */

@@ -317,6 +317,7 @@ class RankPool {
             const request = content as PoolRequest
             if (request.kind === 'share') answer(this.#state.share(request))
             else if (request.kind === undefined) this.#state.handle(idOf(rank), request, answer)
+            else if (request.kind === 'uncaught') ranks.get(rank)?.noteUncaught(request.reply)
             else ranks.get(rank)?.exchange(request, answer)
             return true
           },
@@ -363,11 +364,11 @@ class RankPool {
 
   /** A process has ended. */
   async #lost(lost: RankProcess, rank: number, how: string): Promise<void> {
-    const hasBegun = await lost.ended()
+    const death = await lost.ended()
     this.#ranks.delete(lost)
     // Then another attempt follows anyway.
-    if (lost.tasks === undefined) return lost.reject(endOf(`${lost.name} ${how} while it loaded ${this.file}`))
-    const hasRun = this.dealer.died(lost, how, hasBegun) || lost.hasReplied
+    if (lost.tasks === undefined) return lost.rejectAsDead(`${lost.name} ${how} while it loaded ${this.file}`)
+    const hasRun = this.dealer.died(lost, how, death) || lost.hasReplied
     lost.connection.close()
     const isStopped = this.#isFinishing && /SIGTERM|SIGINT/.test(how)
     if (!lost.isEnded) this.say(`${lost.name} ${how}${isStopped ? STOPPED : '; another rank takes its place'}`)

@@ -6,7 +6,7 @@
 import { inspect, types } from 'node:util'
 import { readOr } from '../errors.ts'
 import { findClasses } from '../node-internals.ts'
-import { codec } from './values.ts'
+import { codec, packItem, unpackItem, type Item } from './values.ts'
 
 export interface Thrown {
   readonly value: unknown
@@ -67,6 +67,24 @@ export function describeThrown(thrown: unknown, rank: number, place: string): Th
     details.push({ error: sendable(error, copies) as Error, classes, hidden })
   }
   return { value, details, rank, place }
+}
+
+/** If an error that nobody has caught ends this process, `tell` gets it in the last moment. `reviveUncaught` reads the item. */
+export function onUncaught(rank: number, tell: (item: Item) => void): void {
+  let latest: { readonly error: unknown } | undefined
+  process.on('uncaughtExceptionMonitor', (error) => {
+    latest = { error }
+    // A listener of the program may handle it. Then the process goes on.
+    setImmediate(() => (latest = undefined))
+  })
+  process.prependListener('exit', () => {
+    if (latest !== undefined) tell(packItem(describeThrown(latest.error, rank, `rank ${rank}`)))
+  })
+}
+
+/** Resolves with the facts for the error that tells of the rank's end. */
+export async function reviveUncaught(item: Item): Promise<{ readonly cause: unknown }> {
+  return { cause: await reviveThrown(unpackItem(item) as Thrown) }
 }
 
 /** The classes of an error, and the values of their getters that a message carries. */

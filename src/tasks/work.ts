@@ -36,6 +36,14 @@ export interface Readiness {
   readonly isFull: boolean
 }
 
+/** The facts that are known of the end of a worker. */
+export interface Death {
+  /** False if it had not begun the work that was sent last. @default true */
+  readonly hasBegun?: boolean
+  /** An error that nobody had caught has ended it. */
+  readonly uncaught?: Promise<{ readonly cause: unknown }> | undefined
+}
+
 export interface Worker {
   /** For messages: `rank 3`. */
   readonly name: string

@@ -10,13 +10,14 @@ import { LARGE, type Enclosure } from '../protocol/control.ts'
 import { loadNative } from '../transport/native.ts'
 import { closeFile, createFile } from '../transport/shared-memory/memory-file.ts'
 import { hasSurplus, leavePlace, takeCall } from './call-queue.ts'
-import { Topic, PoolConnection, socketPath, writeTo, type Exchange, type WriteBytes } from './pool-connection.ts'
+import { Topic, PoolConnection, socketPath, writeTo } from './pool-connection.ts'
+import type { Exchange, PoolRequest, WriteBytes } from './pool-connection.ts'
 import { shareWithPool } from './pool-state.ts'
 import type { Loaded } from './rank-process.ts'
 import { RoomFile } from './rooms.ts'
 import { expectSettling, perform, type Client, type Tasks } from './server.ts'
 import type { RankSettings } from './start-pool.ts'
-import { describeThrown } from './thrown.ts'
+import { describeThrown, onUncaught } from './thrown.ts'
 import type { Readiness, Reply } from './work.ts'
 
 const settings = JSON.parse(process.env['ZMPI_POOL'] ?? '') as RankSettings
@@ -37,6 +38,7 @@ delete process.env['ZMPI_POOL']
 delete process.env['ZMPI_REPLACES']
 // If this rank fails, the others go on.
 allowFailure()
+onUncaught(rank, (reply) => session.tell({ kind: 'uncaught', reply } satisfies PoolRequest))
 
 const native = loadNative()
 /** Milliseconds for which this rank polls for its next call, if calls follow each other closely. */

@@ -101,6 +101,20 @@ describe('a session', function () {
     expect(later).to.include({ code: 'ERR_RANK_FAILED' })
   })
 
+  it('gives the error that has ended a rank as the cause @more', async () => {
+    ranks = await startSession(SETTINGS)
+    const death = await ranks
+      .run(async ({ world }) => {
+        if (world.rank === 1) void Promise.reject(new RangeError('forgotten'))
+        await world.receive()
+      })
+      .catch((error: unknown) => error)
+    expect(death).to.include({ code: 'ERR_RANK_FAILED', rank: 1, message: 'rank 1 exited with code 1' })
+    expect((death as Error).cause)
+      .to.be.instanceOf(RangeError)
+      .and.include({ message: 'forgotten', rank: 1 })
+  })
+
   it('rejects although a rank still computes, and goes on when that is over @more', async () => {
     ranks = await startSession(SETTINGS)
     const failed = await ranks

@@ -122,6 +122,7 @@ describe('a pool that a program starts', function () {
     'reads the last results of a rank that has died, also after it has written to it @more',
     'replaces ranks that have done enough or are too large @more',
     'tries again when the module did not load @more',
+    'gives the error that has ended a rank as the cause @more',
     'starts ranks more rarely while each crashes before its first task @more',
     'ends at once, or when all is done @more',
     'runs the functions of a program in the context of its call @more',

@@ -1,10 +1,11 @@
 // The tasks of serving.ts.
-import { appendFileSync, existsSync, writeFileSync } from 'node:fs'
+import { appendFileSync, createReadStream, existsSync, writeFileSync } from 'node:fs'
 import { setTimeout as pause } from 'node:timers/promises'
 import { world } from 'zmpi'
 import { counter, lock, queue, sharedArray } from 'zmpi/shared'
 
 if (existsSync(process.env['REFUSING'] ?? '')) throw new RangeError('no database')
+if (process.env['READING'] !== undefined) await read(process.env['READING'])
 const crashing = process.env['CRASHING'] ?? ''
 if (existsSync(crashing)) {
   appendFileSync(crashing, `${Date.now()}\n`)
@@ -51,6 +52,22 @@ export function compute(milliseconds: number): void {
 export function grow(megabytes: number): number {
   kept.push(Buffer.alloc(megabytes * 2 ** 20, 1))
   return process.pid
+}
+/** Nothing listens for the error of the stream. */
+export function read(file: string): Promise<void> {
+  return new Promise((resolve) => void createReadStream(file).on('end', resolve).resume())
+}
+/** A forgotten `await`. */
+export async function forget(characters: number): Promise<void> {
+  void Promise.reject(Object.assign(new RangeError('forgotten'), { text: 'x'.repeat(characters) }))
+  await pause(1e9)
+}
+/** The module handles the error, so the rank goes on. */
+export async function survive(): Promise<void> {
+  const handled = new Promise((resolve) => process.once('uncaughtException', resolve))
+  void read('no-file')
+  await handled
+  await pause(1)
 }
 export function exit(): never {
   process.exit(4)

@@ -247,6 +247,28 @@ const rules: Record<string, () => Promise<void>> = {
     await calls
   },
 
+  async 'gives the error that has ended a rank as the cause'() {
+    const causeOf = async (promise: Promise<unknown>, expected: string): Promise<Record<string, unknown>> => {
+      const { code, cause } = (await promise.catch((error: unknown) => error)) as NodeJS.ErrnoException
+      equal(code, expected)
+      return cause as Record<string, unknown>
+    }
+    for (const where of [{}, { launcher: 'local', hosts: 'other' }] as const) {
+      const starting = start({ ranks: 1, environment: { READING: 'no-database' }, ...where })
+      equal((await causeOf(starting, 'ERR_LAUNCH'))['path'], 'no-database')
+      await using pool = await start({ ranks: 1, concurrency: 2, ...where })
+      const { read, forget, survive, wait, exit } = pool.tasks
+      const lost = [wait(1e6), read('no-file')].map((call) => causeOf(call, 'ERR_RANK_FAILED'))
+      for (const { code, rank } of await Promise.all(lost)) deepEqual([code, rank], ['ENOENT', 0])
+      const forgotten = await causeOf(forget.map([1_000_000]), 'ERR_RANK_FAILED')
+      ok(forgotten instanceof RangeError)
+      equal(String(forgotten['text']).length, 1_000_000)
+      await survive()
+      equal(await causeOf(exit(), 'ERR_RANK_FAILED'), undefined)
+      deepEqual([pool.state.done, pool.state.failed], [1, 4])
+    }
+  },
+
   async 'starts ranks more rarely while each crashes before its first task'() {
     const starts = join(tmpdir(), 'starts')
     await using pool = await start({ ranks: 1, environment: { CRASHING: starts } })

@@ -222,7 +222,7 @@ describe('the dealer of a pool', () => {
     const { task } = tasksOf(dealer)
     const first = new FakeWorker(dealer, 'rank 0')
     const call = task(1)
-    dealer.died(first, 'was killed', false)
+    dealer.died(first, 'was killed', { hasBegun: false })
     const second = new FakeWorker(dealer, 'rank 1')
     expect(second.oldest?.items).to.deep.equal([[1]])
     dealer.died(second, 'was killed')
