@@ -61,7 +61,7 @@ export function describeThrown(thrown: unknown, rank: number, place: string): Th
     for (const [key, { value: own, enumerable }] of Object.entries(Object.getOwnPropertyDescriptors(error))) {
       const isHidden = enumerable === false && key !== 'stack'
       if (isHidden && (isError(own) || isCarried(own))) hidden.set(key, sendable(own, copies))
-      for (const inner of Array.isArray(own) ? (own as unknown[]) : [own])
+      for (const inner of isPlain(own) && Array.isArray(own) ? (own as unknown[]) : [own])
         if (isError(inner) && errors.size < MOST_ERRORS) errors.add(inner)
     }
     details.push({ error: sendable(error, copies) as Error, classes, hidden })
@@ -115,7 +115,7 @@ function sendable(value: unknown, copies = new Map<unknown, object>(), depth = 0
   if (isCarried(value)) return value
   const before = copies.get(value)
   if (before !== undefined) return before
-  if (!(isError(value) || isPlain(value)) || depth > DEEPEST) return inspect(value)
+  if (!(isError(value) || isPlain(value)) || depth > DEEPEST) return textOf(value)
   const copy = isError(value) ? new Error() : Array.isArray(value) ? [] : {}
   copies.set(value, copy)
   const keep = (key: string, own: unknown, enumerable: boolean): void => {
@@ -133,18 +133,25 @@ function sendable(value: unknown, copies = new Map<unknown, object>(), depth = 0
   return copy
 }
 
+/** A class may have its own way to show an instance, which may throw. */
+function textOf(value: unknown): string {
+  return readOr(undefined, () => inspect(value)) ?? readOr('[object]', () => inspect(value, { customInspect: false }))
+}
+
 function isCarried(value: unknown): boolean {
   return readOr(undefined, () => codec.pack(value)) !== undefined
 }
 
 /** Also of another realm, as of `node:vm`. */
 function isError(value: unknown): value is Error {
-  return value instanceof Error || types.isNativeError(value)
+  return types.isNativeError(value) || readOr(false, () => value instanceof Error)
 }
 
 function isPlain(value: unknown): value is object {
   if (typeof value !== 'object' || value === null) return false
-  return [Object.prototype, Array.prototype, null].includes(Object.getPrototypeOf(value) as object | null)
+  return [Object.prototype, Array.prototype, null].includes(
+    readOr(value, () => Object.getPrototypeOf(value) as object | null),
+  )
 }
 
 /**
@@ -161,7 +168,9 @@ export async function reviveThrown(
     Object.setPrototypeOf(error, (await classOf(classes, near)).prototype as Error)
   }
   if (readOr(undefined, () => Reflect.get(value, 'rank') as unknown) === undefined) hide(value, 'rank', rank)
-  hide(value, 'stack', `${value.stack ?? `${value.name}: ${value.message}`}\n    at ${place}`)
+  // A program may have put anything into these properties.
+  const stack = readOr(undefined, () => `${value.stack ?? `${value.name}: ${value.message}`}\n    at ${place}`)
+  if (stack !== undefined) hide(value, 'stack', stack)
   return value
 }
 

@@ -33,6 +33,21 @@ describe('what a task throws', () => {
     expect(await arrived(() => 1)).to.equal('[Function (anonymous)]')
   })
 
+  it('arrives although a part of it cannot be read, or its stack is no text', async () => {
+    class Closed {
+      [inspect.custom](): never {
+        throw new Error('the connection is closed')
+      }
+    }
+    const { proxy, revoke } = Proxy.revocable({}, {})
+    revoke()
+    const copy = await arrived(Object.assign(new RangeError('no row'), { client: new Closed(), draft: proxy }))
+    expect(copy).to.be.instanceOf(RangeError).and.to.include({ message: 'no row', client: 'Closed {}' })
+    expect(await arrived(proxy)).to.equal('<Revoked Proxy>')
+    const frames = Object.create(null) as object
+    expect((await arrived(Object.assign(new Error('parsed'), { stack: frames }))).message).to.equal('parsed')
+  })
+
   it('keeps a global class, such as that of an aborted fetch', async () => {
     const copy = await arrived(new DOMException('too late', 'TimeoutError'))
     expect(copy).to.be.instanceOf(DOMException).and.to.include({ name: 'TimeoutError', message: 'too late', code: 23 })
