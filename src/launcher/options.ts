@@ -359,11 +359,22 @@ function unknownOption(word: string, end: string): UsageError {
   ofNode.sort((a, b) => a.length - b.length)
   const near =
     nearest(bare, NAMES) ?? nearest(bare, ofNode) ?? ofNode.find((option) => bare.length > 4 && option.startsWith(bare))
-  if (near !== undefined) return new UsageError(`unknown option ${quote(name)}: did you mean ${spell(near)}?${end}`)
+  const advice = near === undefined ? adviceBySynonym(bare) : `did you mean ${spell(near)}?`
+  if (advice !== undefined) return new UsageError(`unknown option ${quote(name)}: ${advice}${end}`)
   const ofNodeAlone = `; for an option that only Node itself takes write zmpirun -n 2 node ${quote(word)} program.js`
   return new UsageError(
     `unknown option ${quote(name)}: zmpirun --help shows all${word.startsWith('--') ? ofNodeAlone : ''}${end}`,
   )
+}
+
+/** The name may be that of another launcher's option: misspelt, or with a value for which `SYNONYMS` has no line. */
+function adviceBySynonym(name: string): string | undefined {
+  const known = SYNONYMS.flatMap(({ names }) => names.split(' '))
+  const near = nearest(name, known)
+  if (near === undefined) return undefined
+  const { same, instead } = SYNONYMS.find(({ names }) => names.split(' ').includes(near)) as Synonym
+  const [own = spell(near)] = typeof same === 'object' ? same : []
+  return instead ?? `did you mean ${own}?`
 }
 
 /** Longest time that a timer of Node can measure, in seconds. */
