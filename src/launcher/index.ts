@@ -228,11 +228,11 @@ function watchForEnd(
 
 /** Settings that are not given are as on an empty command line. */
 function toOptions(settings: LaunchSettings): LaunchOptions {
-  const { program, outputDirectory } = settings
+  const { ranks, program, outputDirectory } = settings
   // The program may change its own directory and its settings while the job runs.
   const workingDirectory = resolve(settings.workingDirectory ?? '.')
   const application: Application = {
-    ranks: structuredClone(settings.ranks),
+    ranks: typeof ranks === 'object' ? [...ranks] : ranks,
     program: isFileUrl(program) ? fileURLToPath(program) : String(program),
     arguments: [...(settings.arguments ?? [])],
     environment: { ...settings.environment },

@@ -5,6 +5,8 @@ import { startPool } from 'zmpi/pool'
 
 mock.timers.enable({ apis: ['setTimeout', 'setInterval', 'setImmediate', 'Date'] })
 mock.method(performance, 'now', () => 1)
+// The environment jsdom of Jest lacks it.
+Reflect.deleteProperty(globalThis, 'structuredClone')
 
 const pool = await startPool<typeof import('./work.ts')>(new URL('work.js', import.meta.url), { ranks: 1 })
 const { tasks } = pool
