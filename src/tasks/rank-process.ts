@@ -228,7 +228,10 @@ export class RankProcess implements Worker {
 
   /** Its process has ended while it loaded the module. The end of its job does not overtake this reason. */
   rejectAsDead(text: string): void {
-    this.#resolve(Promise.resolve(this.#uncaught).then((facts) => Promise.reject(endOf(text, facts?.cause))))
+    const failure = Promise.resolve(this.#uncaught).then((facts) => Promise.reject(endOf(text, facts?.cause)))
+    // If `ready` has rejected already, nobody else handles it.
+    failure.catch(() => {})
+    this.#resolve(failure)
   }
 
   /** Its process has ended. Resolves when all that it had sent was read. */

@@ -61,7 +61,7 @@ export function describeThrown(thrown: unknown, rank: number, place: string): Th
     for (const [key, { value: own, enumerable }] of Object.entries(Object.getOwnPropertyDescriptors(error))) {
       const isHidden = enumerable === false && key !== 'stack'
       if (isHidden && (isError(own) || isCarried(own))) hidden.set(key, sendable(own, copies))
-      for (const inner of isPlain(own) && Array.isArray(own) ? (own as unknown[]) : [own])
+      for (const inner of readOr(false, () => Array.isArray(own)) ? (own as unknown[]) : [own])
         if (isError(inner) && errors.size < MOST_ERRORS) errors.add(inner)
     }
     details.push({ error: sendable(error, copies) as Error, classes, hidden })
@@ -149,9 +149,9 @@ function isError(value: unknown): value is Error {
 
 function isPlain(value: unknown): value is object {
   if (typeof value !== 'object' || value === null) return false
-  return [Object.prototype, Array.prototype, null].includes(
-    readOr(value, () => Object.getPrototypeOf(value) as object | null),
-  )
+  // A revoked proxy throws.
+  const prototype = readOr<unknown>(undefined, () => Object.getPrototypeOf(value))
+  return prototype === Object.prototype || prototype === Array.prototype || prototype === null
 }
 
 /**
