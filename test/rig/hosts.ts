@@ -1,6 +1,6 @@
 /**
  * Three hosts on this machine: network namespaces h1, h2 and h3 on a bridge, each with process numbers, a host name, a
- * temporary directory and an sshd of its own. The files are this machine's. Needs root.
+ * temporary directory and an sshd of its own. They share an empty home. The other files are this machine's. Needs root.
  */
 import { execFileSync, spawn, type ChildProcess } from 'node:child_process'
 import { existsSync, mkdirSync, mkdtempSync, openSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
@@ -37,6 +37,8 @@ export function whyNoHosts(): string | undefined {
 export class Hosts {
   /** Everything of the rig lies in it. */
   readonly directory: string = mkdtempSync(join(tmpdir(), 'zrig-'))
+  /** A login runs the `.bashrc` in it. The one of this machine's root may be slow, and may write to the stderr of a job. */
+  readonly #home = join(this.directory, 'home')
   readonly #number = process.pid
   readonly #bridge = `zr${this.#number.toString(36)}`
   /** Its own network for each test process. */
@@ -88,6 +90,7 @@ export class Hosts {
     mkdirSync('/run/sshd', { recursive: true })
     for (const host of [0, ...HOSTS]) mkdirSync(this.temporary(host))
     mkdirSync(this.onlyHere)
+    mkdirSync(this.#home, 0o700)
     for (const key of ['id', 'hostkey', 'strange'])
       execFileSync('ssh-keygen', ['-q', '-t', 'ed25519', '-N', '', '-f', join(this.directory, key)], BOUNDED)
     this.#writeSshConfig()
@@ -235,7 +238,7 @@ export class Hosts {
     ip('-n', namespace, 'link', 'set', 'lo', 'up')
     const options = [
       `AuthorizedKeysFile=${this.directory}/id.pub`,
-      `SetEnv=TMPDIR=${this.temporary(host)}`,
+      `SetEnv=TMPDIR=${this.temporary(host)} HOME=${this.#home}`,
       'PidFile=none',
       'UsePAM=no',
       'StrictModes=no',

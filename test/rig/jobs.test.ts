@@ -17,6 +17,12 @@ describeRig('a job on three hosts', (rig) => {
       expect(await rig.hosts.leftovers()).to.deep.equal([])
     })
 
+  it('does not depend on the start-up files of the shell of whoever runs the tests', async () => {
+    const login = rig.command(['ssh', ...rig.hosts.sshArguments.split(' '), 'h1', 'echo ~'])
+    expect(await login.ended, login.stderr).to.equal(0)
+    expect(login.stdout).to.equal(`${join(rig.hosts.directory, 'home')}\n`)
+  })
+
   it('starts 64 ranks, which meet, and leaves nothing', async function () {
     this.timeout(180_000)
     const job = rig.run(['-H', 'h1:22,h2:21,h3:21', program('barrier.mjs')])
