@@ -138,7 +138,8 @@ describe('a pool that a program starts', function () {
   /** Runs a command of the shell, in which "$@" starts the program. */
   async function inShell(command: string, file: string, how: string) {
     const env = { ...process.env, TMPDIR: directory, XDG_RUNTIME_DIR: undefined, LOG: join(directory, 'log') }
-    const words = ['-o', 'pipefail', '-c', command, 'bash', process.execPath, program(file), how]
+    // Node's pipes are sockets, so bash would take this for a login and run the user's .bashrc.
+    const words = ['--norc', '-o', 'pipefail', '-c', command, 'bash', process.execPath, program(file), how]
     return promisify(execFile)('bash', words, { env, maxBuffer: 2 ** 25 })
   }
 

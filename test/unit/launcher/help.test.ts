@@ -23,7 +23,7 @@ describe('help', () => {
 function complete(...words: string[]): string {
   const script = `${completionScript('/bin/bash')}
 COMP_WORDS=("$@"); COMP_CWORD=$(($# - 1)); _zmpirun; echo "\${COMPREPLY[*]}"`
-  return execFileSync('bash', ['-c', script, 'bash', ...words], { encoding: 'utf8' }).trim()
+  return execFileSync('bash', ['--norc', '-c', script, 'bash', ...words], { encoding: 'utf8' }).trim()
 }
 
 describe('the completion of a shell', () => {

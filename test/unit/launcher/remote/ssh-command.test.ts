@@ -37,10 +37,10 @@ describe('the command that ssh runs', () => {
   }
   const remoteCommand = (program: typeof PROGRAM): string => sshCommand('ssh', [], HOST, program).at(-1) ?? ''
 
-  for (const shell of ['sh', 'bash'])
+  for (const [shell, ...options] of [['sh'], ['bash', '--norc']] as const)
     it(`runs the agent, whatever its path holds, when the login shell is ${shell}`, () => {
       const command = remoteCommand({ node: process.execPath, script: agent() })
-      const said = execFileSync(shell, ['-c', command], { encoding: 'utf8' })
+      const said = execFileSync(shell, [...options, '-c', command], { encoding: 'utf8' })
       expect(JSON.parse(said)).to.deep.equal([process.execPath, agent(), 'h1'])
     })
 
