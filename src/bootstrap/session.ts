@@ -385,7 +385,7 @@ export class RankSession {
     this.#options.facts.atLast()
     if (code === 0) endpoint.handOver()
     const all = finalAccountOf(endpoint, (context) => this.#nameOf(context))
-    this.#control?.sendNow({ type: 'exiting', code, queued: endpoint.unsent, ...all })
+    this.#control?.sendNow({ type: 'exiting', code, queued: endpoint.unsent, pid: process.pid, ...all })
   }
 
   #nameOf(context: number): string {

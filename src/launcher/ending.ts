@@ -38,6 +38,10 @@ export class RankRecord {
   output: Promise<unknown> = Promise.resolve()
   /** While its process is stopped (SIGSTOP): the timer that reports it. */
   stopped: NodeJS.Timeout | undefined
+  /** While its process exits: the timer that reports it if that takes long. */
+  exiting: NodeJS.Timeout | undefined
+  /** The launcher has killed it while it exited with this code. */
+  intendedCode: number | undefined
 
   constructor(start: RankStart) {
     const { rank, host } = start.placement

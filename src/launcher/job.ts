@@ -59,6 +59,9 @@ const TIME_TO_LEARN = 1000
 /** Milliseconds in which the kernel ends a killed process. One that is traced, or waits in the kernel, may never end. */
 const TIME_TO_DIE = 5000
 
+/** Milliseconds in which a rank ends that has begun to exit. Meanwhile Node may write coverage or profiles. */
+const TIME_TO_EXIT = 5000
+
 export class Job {
   readonly #request: JobRequest
   readonly #speaker: Speaker
@@ -238,7 +241,9 @@ export class Job {
     const record = this.#record(rank)
     record.pid = pid
     record.since = performance.now()
-    record.output = Promise.all([output.attach(rank, 'stdout', stdout), output.attach(rank, 'stderr', stderr)])
+    const attach = (name: 'stdout' | 'stderr', stream: Readable): Promise<void> =>
+      output.attach(rank, name, stream, () => this.#onExiting(record, true))
+    record.output = Promise.all([attach('stdout', stdout), attach('stderr', stderr)])
     if (stdin !== undefined) this.#stdins.push(stdin)
     if (input !== undefined && stdin !== undefined && this.#stdins.length === ranks.filter((it) => it.hasInput).length)
       this.#input = new StdinForwarder(input, this.#stdins)
@@ -266,7 +271,8 @@ export class Job {
         return this.#leave(rank)
       case 'exiting':
         record.farewell = message
-        return
+        // A script that has started this process may go on after it.
+        return message.pid === record.pid ? this.#onExiting(record, false) : undefined
       case 'abort':
         return this.#failure.declare({ kind: 'abort', rank, code: message.code, reason: message.reason })
       case 'request': {
@@ -334,7 +340,7 @@ export class Job {
     if (!isStopped) return
     const { stoppedAfter = 10_000 } = this.#request
     record.stopped = setTimeout(() => {
-      const command = `${record.isLocal ? '' : `ssh ${record.host} `}kill -CONT ${record.pid}`
+      const command = killCommand(record, 'CONT')
       const time = `${stoppedAfter / 1000} s`
       this.#say(
         `${nameRank(record)} has been stopped (SIGSTOP) for ${time}; the job waits for it; to let it go on: ${command}`,
@@ -342,9 +348,42 @@ export class Job {
     }, stoppedAfter)
   }
 
-  #onEnd(rank: number, end: ProcessEnd): void {
+  /** @param hasThrown an uncaught error ends the rank, and its listeners of `exit` have run */
+  #onExiting(record: RankRecord, hasThrown: boolean): void {
+    // The output of a rank and its messages arrive in any order.
+    if (!record.isRunning || (record.exiting !== undefined && !hasThrown)) return
+    clearTimeout(record.exiting)
+    // After `setImmediate`, an end that has come meanwhile is known.
+    record.exiting = setTimeout(() => setImmediate(() => this.#onSlowExit(record, hasThrown)), TIME_TO_EXIT).unref()
+  }
+
+  /**
+   * Before Node exits, it waits for all work of its thread pool, even for a read that never ends. A listener of `exit` may be saving
+   * results, so the rank is killed only if those have run, or if the calls of a started pool wait for it.
+   */
+  #onSlowExit(record: RankRecord, hasThrown: boolean): void {
+    const { rank, start, farewell } = record
+    // Node also waits for a debugger, in which the user looks at the error.
+    const isDebugged = [start.environment['NODE_OPTIONS'], ...start.command].join(' ').includes('--inspect')
+    if (!record.isRunning || this.#failure.first !== undefined || isDebugged) return
+    const late = `${nameRank(record)} has not ended ${TIME_TO_EXIT / 1000} s after`
+    const work = 'work of its thread pool, such as a read of a file'
+    const problem = hasThrown
+      ? `${late} an uncaught error: Node waits for ${work}`
+      : `${late} it began to exit: Node waits for a listener of exit, or for ${work}`
+    const isOfPool = record.isExpendable && this.#request.onLost !== undefined
+    if (!hasThrown && !isOfPool)
+      return this.#say(`${problem}; the job waits, too; to end the rank: ${killCommand(record, 'KILL')}`)
+    this.#say(`${problem}; the rank is killed`)
+    record.intendedCode = farewell?.type === 'exiting' ? farewell.code : 1
+    this.#agent.tell(rank, [{ type: 'signal', signal: 'SIGKILL' }])
+  }
+
+  #onEnd(rank: number, actual: ProcessEnd): void {
     const record = this.#record(rank)
-    const { farewell } = record
+    const { farewell, intendedCode } = record
+    const end = intendedCode === undefined ? actual : { code: intendedCode, signal: undefined }
+    clearTimeout(record.exiting)
     record.end = end
     record.since = performance.now()
     this.#onStopped(rank, false)
@@ -436,6 +475,11 @@ export class Job {
     if (record === undefined) throw new Error(`bug: there is no rank ${rank}`)
     return record
   }
+}
+
+/** The command by which a user sends a signal to a rank. */
+function killCommand({ isLocal, host, pid }: RankRecord, signal: string): string {
+  return `${isLocal ? '' : `ssh ${host} `}kill -${signal} ${pid}`
 }
 
 type Gone = AgentMessage & { readonly type: 'gone' }

@@ -72,9 +72,12 @@ export class Output {
     return this.#isShared && this.#style.directory === undefined
   }
 
-  /** Passes a rank's stream on until it has ended. Never rejects. Call it in the tick in which the process was started. */
-  async attach(rank: number, name: StreamName, readable: Readable): Promise<void> {
-    const filter = name === 'stderr' || this.joinsStreams ? new LastWordsFilter() : undefined
+  /**
+   * Passes a rank's stream on until it has ended. Never rejects. Call it in the tick in which the process was started.
+   * @param onLastWords an uncaught error ends the rank, and its listeners of `exit` have run
+   */
+  async attach(rank: number, name: StreamName, readable: Readable, onLastWords?: () => void): Promise<void> {
+    const filter = name === 'stderr' || this.joinsStreams ? new LastWordsFilter(onLastWords) : undefined
     if (filter !== undefined) this.#filters.set(`${name} ${rank}`, filter)
     const stream = this.#rankStream(rank, name)
     const file = this.#openCopy(rank, name)
@@ -182,6 +185,11 @@ export class LastWordsFilter {
   /** The text behind the marker. Undefined before it. */
   #held: Buffer[] | undefined
   #recent: Buffer = NOTHING
+  readonly #onMarker: (() => void) | undefined
+
+  constructor(onMarker?: () => void) {
+    this.#onMarker = onMarker
+  }
 
   /** Takes a chunk. Returns the bytes to show now, and the bytes for a copy of the stream, which lack only the marker. */
   push(chunk: Buffer): { readonly shown: Buffer; readonly copied: Buffer } {
@@ -198,6 +206,7 @@ export class LastWordsFilter {
     if (at === -1) return { shown, copied: shown }
     const after = bytes.subarray(at + MARKER.length)
     this.#held = [after]
+    this.#onMarker?.()
     return { shown, copied: Buffer.concat([shown, after]) }
   }
 

@@ -26,7 +26,7 @@ export type RankMessage =
   /** My script has ended normally and all that I sent was taken. `unawaited`: calls for whose results nobody has waited. */
   | ({ readonly type: 'ended'; readonly unawaited?: readonly string[] } & FinalAccount)
   /** `process.exit` was called: `queued` messages have not left this process, others may be lost on their way. */
-  | ({ readonly type: 'exiting'; readonly code: number; readonly queued: number } & FinalAccount)
+  | ({ readonly type: 'exiting'; readonly code: number; readonly queued: number; readonly pid?: number } & FinalAccount)
   /** Whether the job goes on should I fail. Then operations that wait for me fail, and nothing else. */
   | { readonly type: 'expendable'; readonly isExpendable: boolean }
   /** Tasks of my pool have waited for the other ranks for seconds, while I only deal them out. */

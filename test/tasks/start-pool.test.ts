@@ -123,6 +123,8 @@ describe('a pool that a program starts', function () {
     'replaces ranks that have done enough or are too large @more',
     'tries again when the module did not load @more',
     'gives the error that has ended a rank as the cause @more',
+    'replaces a rank that crashes while Node waits for a read of a file @more',
+    'gives a new rank the variables that the program has by then @more',
     'starts ranks more rarely while each crashes before its first task @more',
     'ends at once, or when all is done @more',
     'runs the functions of a program in the context of its call @more',

@@ -1,5 +1,5 @@
 // The tasks of serving.ts.
-import { appendFileSync, createReadStream, existsSync, writeFileSync } from 'node:fs'
+import { appendFileSync, createReadStream, existsSync, readFile, writeFileSync } from 'node:fs'
 import { setTimeout as pause } from 'node:timers/promises'
 import { world } from 'zmpi'
 import { counter, lock, queue, sharedArray } from 'zmpi/shared'
@@ -72,6 +72,13 @@ export async function survive(): Promise<void> {
 export function exit(): never {
   process.exit(4)
 }
+
+/** Nobody opens the named pipe, so the read never ends. */
+export function crashWhileReading(pipe: string, isThrown: boolean): Promise<void> {
+  readFile(pipe, () => {})
+  return isThrown ? forget(0) : exit()
+}
+export const variable = (name: string): string | undefined => process.env[name]
 
 export async function exitAfterwards(): Promise<void> {
   await pause(20)

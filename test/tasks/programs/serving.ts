@@ -1,6 +1,7 @@
 // What a server relies on: limits, ranks that are replaced, state, an orderly end.
 import { deepEqual, equal, ok, rejects, throws } from 'node:assert/strict'
 import { AsyncLocalStorage } from 'node:async_hooks'
+import { execFileSync } from 'node:child_process'
 import { closeSync, existsSync, openSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { syncBuiltinESMExports } from 'node:module'
 import os, { tmpdir } from 'node:os'
@@ -267,6 +268,28 @@ const rules: Record<string, () => Promise<void>> = {
       equal(await causeOf(exit(), 'ERR_RANK_FAILED'), undefined)
       deepEqual([pool.state.done, pool.state.failed], [1, 4])
     }
+  },
+
+  async 'replaces a rank that crashes while Node waits for a read of a file'() {
+    const pipe = join(tmpdir(), 'pipe')
+    execFileSync('mkfifo', [pipe])
+    await using pool = await start({ ranks: 2 })
+    const { crashWhileReading, wait } = pool.tasks
+    await Promise.all([
+      rejects(crashWhileReading(pipe, false), { code: 'ERR_RANK_FAILED', message: /exited with code 4 while/ }),
+      rejects(crashWhileReading(pipe, true), (error: Error) => error.cause instanceof RangeError),
+    ])
+    equal(await wait(1), 1)
+    await until(() => pool.state.ready === 2)
+    rmSync(pipe)
+  },
+
+  async 'gives a new rank the variables that the program has by then'() {
+    Object.assign(process.env, { LEVEL: 'first', KEPT: 'first' })
+    await using pool = await start({ ranks: 1, tasksPerRank: 2, environment: { KEPT: 'given' } })
+    Object.assign(process.env, { LEVEL: 'second', KEPT: 'second' })
+    const values = await pool.tasks.variable.map(['LEVEL', 'KEPT', 'LEVEL', 'KEPT'])
+    deepEqual(values, ['first', 'given', 'second', 'given'])
   },
 
   async 'starts ranks more rarely while each crashes before its first task'() {
