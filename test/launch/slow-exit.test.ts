@@ -10,8 +10,8 @@ describe('a rank that takes long to exit @more', function () {
   this.timeout(60_000)
   let directory = ''
   const pipe = (): string => join(directory, 'pipe')
-  const start = (how: string, ...where: string[]): Run =>
-    new Run(['-n', '2', ...where, program('slow-exit.mjs'), how, pipe()], { timeout: 50_000 })
+  const start = (how: string, ...options: string[]): Run =>
+    new Run(['-n', '2', ...options, program('slow-exit.mjs'), how, pipe()], { timeout: 50_000 })
 
   beforeEach(() => {
     directory = mkdtempSync(join(tmpdir(), 'zs-'))
@@ -32,6 +32,11 @@ describe('a rank that takes long to exit @more', function () {
     const [, pid] = await run.until(/rank 1 on b .* 5 s after it began to exit: .* rank: ssh b kill -KILL (\d+)\n/)
     process.kill(Number(pid), 'SIGKILL')
     expect((await run.ended).code).to.equal(137)
+  })
+
+  it('is not killed under --inspect, because Node may wait for a debugger', async () => {
+    const { code, stderr } = await start('throws', '--inspect', '--timeout', '10').ended
+    expect([code, stderr.includes('has not ended')], stderr).to.deep.equal([110, false])
   })
 
   it('finishes its listeners of exit, however long they take', async () => {
