@@ -12,7 +12,16 @@ import { RankRecord, exitStatus, settle, type FailureCause, type RankResult } fr
 import { JobRuns, Looks } from './looks.ts'
 import type { LaunchOptions } from './options.ts'
 import type { BrokenOutput, Output } from './output.ts'
-import { describeEnd, leftoversWarning, nameRank, unawaitedWarnings, type Speaker } from './report.ts'
+import { within } from './processes.ts'
+import {
+  describeDeath,
+  describeEnd,
+  leftoversWarning,
+  mayBeCrash,
+  nameRank,
+  unawaitedWarnings,
+  type Speaker,
+} from './report.ts'
 import { StdinForwarder } from './stdin.ts'
 import { JobFailure, SignalEscalation } from './verdict.ts'
 
@@ -61,6 +70,9 @@ const TIME_TO_DIE = 5000
 
 /** Milliseconds in which a rank ends that has begun to exit. Meanwhile Node may write coverage or profiles. */
 const TIME_TO_EXIT = 5000
+
+/** Milliseconds for which the job waits for the last lines of a rank that has crashed. A slow reader of the output may hold them up. */
+const TIME_TO_READ = 2000
 
 export class Job {
   readonly #request: JobRequest
@@ -390,7 +402,13 @@ export class Job {
     this.#request.log.info({ ...record.result() }, 'rank ended')
     const unsent = farewell?.type === 'exiting' ? farewell.queued : 0
     // A resumed loop needs all ranks, also those that serve a pool in one of its steps.
-    if (record.isExpendable && this.#looks?.needs(rank) !== true) return this.#onLost(record, end)
+    if (record.isExpendable && this.#looks?.needs(rank) !== true) {
+      if (!mayBeCrash(end)) return this.#onLost(record, end)
+      // Its last lines may name the cause. The job must not end before it has reported the loss.
+      const lost = within(TIME_TO_READ, record.output).then(() => this.#onLost(record, end))
+      record.output = Promise.all([record.output, lost])
+      return
+    }
     this.#endExpendable()
     if (end.code !== 0) this.#failure.declare({ kind: 'process', rank, end })
     else if (unsent > 0) this.#failure.declare({ kind: 'unsent', rank, messages: unsent })
@@ -437,10 +455,11 @@ export class Job {
 
   /** The job goes on without this rank, unless it had ended well. */
   #onLost(record: RankRecord, end: ProcessEnd): void {
-    const { onLost } = this.#request
+    const { onLost, output } = this.#request
     const { rank, host, farewell } = record
     const reason = this.#lostHosts.get(host)
-    const detail = reason === undefined ? describeEnd(end.code, end.signal) : `was lost with host ${host} (${reason})`
+    const detail =
+      reason === undefined ? describeDeath(end, output.lastWords(rank).lines) : `was lost with host ${host} (${reason})`
     if (farewell?.type !== 'ended') {
       if (this.#failure.first === undefined && this.#ending.left === undefined && onLost === undefined)
         this.#say(`${nameRank(record)} ${detail}; the job goes on without it`)

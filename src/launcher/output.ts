@@ -170,8 +170,13 @@ export class Output {
 
 const MARKER = Buffer.from(LAST_WORDS_MARKER)
 const NOTHING = Buffer.alloc(0)
-const RECENT_BYTES = 4096
-const RECENT_LINES = 5
+/** Bytes of a stream that are remembered. A native stack trace may take most of them. */
+const RECENT_BYTES = 16_384
+/** The last lines of a rank are at most so many, and have at most so many characters in all. */
+const [RECENT_LINES, RECENT_LENGTH] = [5, 4096]
+/** If Node crashes, it prints these lines around the one that names the cause: native frames, garbage collections and headings. */
+const CRASH_DETAILS =
+  /^(?: *\d+: (?:0x[\da-f]+|[\dA-F]{16}) .*|----- Native stack trace -----|#|#FailureMessage .*)\r?\n|^<--- Last few GCs[^]*?^(?=FATAL ERROR)/gm
 
 interface LastWords {
   readonly lines: readonly string[]
@@ -219,10 +224,11 @@ export class LastWordsFilter {
   }
 
   lastWords(): LastWords {
-    if (this.#held !== undefined) return { lines: linesOf(Buffer.concat(this.#held)), alreadyShown: false }
-    const lines = linesOf(this.#recent)
+    if (this.#held !== undefined) return { lines: linesOf(Buffer.concat(this.#held).toString()), alreadyShown: false }
+    const text = this.#recent.toString().replace(CRASH_DETAILS, '')
+    const lines = linesOf(text.slice(-RECENT_LENGTH))
     // The first line may have lost its beginning.
-    if (this.#recent.length === RECENT_BYTES && lines.length > 1) lines.shift()
+    if ((this.#recent.length === RECENT_BYTES || text.length > RECENT_LENGTH) && lines.length > 1) lines.shift()
     return { lines: lines.slice(-RECENT_LINES), alreadyShown: true }
   }
 
@@ -245,8 +251,8 @@ function markerLengthAtEnd(bytes: Buffer): number {
   return length < MARKER.length && bytes.subarray(bytes.length - length).equals(MARKER.subarray(0, length)) ? length : 0
 }
 
-function linesOf(bytes: Buffer): string[] {
-  return bytes.length === 0 ? [] : bytes.toString().replace(/\n$/, '').split('\n')
+function linesOf(text: string): string[] {
+  return text === '' ? [] : text.replace(/\n$/, '').split('\n')
 }
 
 function copyPath(directory: string, size: number, rank: number, name: StreamName): string {

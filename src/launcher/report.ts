@@ -8,7 +8,7 @@ import { fileURLToPath } from 'node:url'
 import { MpiError, readOr } from '../errors.ts'
 import { installationOf } from '../package.ts'
 import { counted, ranksText, shortened } from '../text.ts'
-import type { HostFailure } from './agent.ts'
+import type { HostFailure, ProcessEnd } from './agent.ts'
 import type { FailureCause, Leftovers, Loss, RankRecord } from './ending.ts'
 
 /** The program that reports: zmpirun, or the coordinator of ranks that another launcher has started. */
@@ -121,6 +121,12 @@ export function describeEnd(code: number | undefined, signal: NodeJS.Signals | u
   return signal === undefined ? `exited with code ${code}` : `was killed by ${signal}`
 }
 
+/** Like `describeEnd`, with the cause if the last lines of the rank name one. */
+export function describeDeath(end: ProcessEnd, lines: readonly string[]): string {
+  const cause = crashOf(end, lines)?.cause
+  return `${describeEnd(end.code, end.signal)}${cause === undefined ? '' : ` because ${cause}`}`
+}
+
 /** Says what has happened, the next step, which is empty if there is none, and perhaps details. */
 function explain(
   { failure, rank, lastWords, speaker }: FailureFacts,
@@ -131,8 +137,10 @@ function explain(
     case 'process': {
       const { code, signal } = failure.end
       const what = describeEnd(code, signal)
+      const crash = crashOf(failure.end, words)
+      if (crash !== undefined) return [what, `${crash.cause}: ${crash.next}`]
       if (speaker === 'zmpi') return [what, 'see what it has printed, and what its launcher says of it']
-      if (signal !== undefined) return [what, afterSignal(signal, lastWords)]
+      if (signal !== undefined) return [what, afterSignal(signal)]
       const advice = adviceAfterExit(code, words, !lastWords.alreadyShown, command)
       const isElsewhere = rank !== undefined && !rank.isLocal
       return [what, isElsewhere ? advice.replace(/^install it for this program/, `$& on ${rank.host}`) : advice]
@@ -264,20 +272,49 @@ function afterHost({ host = '', isLost, login = [], reason = '', words = [] }: P
   return login.length === 0 ? 'choose other hosts' : `try it by hand: ${login.join(' ')} true`
 }
 
-function afterSignal(signal: NodeJS.Signals, { lines }: FailureFacts['lastWords']): string {
-  if (signal === 'SIGABRT' && lines.some((line) => line.includes(' v8::internal::')))
-    return 'Node gives up so when its heap is full: -x NODE_OPTIONS=--max-old-space-size=8192 allows 8 GiB'
-  if (lines.some((line) => line.includes('unsupported uv function')))
-    return 'Bun cannot load ZeroMQ: let Node run the program, as zmpirun does with scripts: zmpirun -n 2 program.ts'
+/** Why a process crashes, by its words. The first match counts, because V8 also blames the heap for an array that is too long. */
+const CRASHES = [
+  {
+    words: /^(?:FATAL ERROR:|# Fatal) .*invalid (?:size|array length|table size)/m,
+    cause: 'an array or an object grew too large for V8',
+    next: 'split it, or keep its numbers in a typed array',
+  },
+  {
+    words: /^FATAL ERROR: .*heap out of memory/m,
+    cause: 'its heap was full',
+    next: '-x NODE_OPTIONS=--max-old-space-size=8192 allows 8 GiB',
+  },
+  {
+    words: /^(?:FATAL ERROR:|# Fatal) .*process (?:OOM|out of memory)|std::bad_alloc/m,
+    cause: 'the system refused it memory',
+    next: 'raise ulimit -v, or start fewer ranks',
+  },
+  {
+    words: /unsupported uv function/,
+    cause: 'Bun cannot load ZeroMQ',
+    next: 'let Node run the program, as zmpirun does with scripts: zmpirun -n 2 program.ts',
+  },
+] as const
+
+const CRASH_SIGNALS: readonly unknown[] = ['SIGILL', 'SIGTRAP', 'SIGABRT', 'SIGBUS', 'SIGFPE', 'SIGSEGV']
+
+/** A shell exits with 128 plus the signal of its command. On Windows, Node exits with 134 itself. */
+export function mayBeCrash({ code = 0, signal }: ProcessEnd): boolean {
+  return CRASH_SIGNALS.includes(signal) || code > 128
+}
+
+function crashOf(end: ProcessEnd, lines: readonly string[]): (typeof CRASHES)[number] | undefined {
+  return mayBeCrash(end) ? CRASHES.find(({ words }) => words.test(lines.join('\n'))) : undefined
+}
+
+function afterSignal(signal: NodeJS.Signals): string {
+  if (CRASH_SIGNALS.includes(signal))
+    return 'native code has crashed: after ulimit -c unlimited a core file shows where'
   switch (signal) {
     case 'SIGKILL':
       return 'the system kills so when memory runs out: see dmesg, or start fewer ranks'
-    case 'SIGSEGV':
-    case 'SIGBUS':
-    case 'SIGILL':
-    case 'SIGFPE':
-    case 'SIGABRT':
-      return 'native code has crashed: after ulimit -c unlimited a core file shows where'
+    case 'SIGXCPU':
+      return 'it has used up its CPU time: raise ulimit -t, or ask the scheduler for more'
     default:
       return `somebody has sent it ${signal}`
   }
@@ -377,17 +414,17 @@ const REMEDIES: Readonly<
   'in a CommonJS file, await stands only in async functions: call the program .mjs, or say "type": "module" in its package.json':
     /^\/.*\n.*\bawait\b.*\n\s*\^{5}\n[^]*SyntaxError: (?:await is only|missing|Unexpected reserved)/,
   'write async before the function in which this await stands':
-    /^file:.*\n.*\bawait\b.*\n\s*\^{5}\n[^]*SyntaxError: Unexpected reserved word/,
+    /^file:.*\n.*\bawait\b.*\n\s*\^{5}\n[^]*SyntaxError: Unexpected reserved word|await isn't allowed in non-async/,
   "zmpi has no MPI object: write import { world } from 'zmpi', then world.rank, and leave out Init()":
     /\bMPI\.COMM_WORLD\b[^]*TypeError: Cannot read properties of undefined|ReferenceError: MPI is not defined/,
   "an ES module has no require: write import { world } from 'zmpi', or call the program .cjs if it has no await outside of functions":
-    /require is not defined in ES module scope/,
+    /ReferenceError: (?:require is not defined|Cannot determine .* both '?require)/,
   'a name that the module of zmpi does not have': [
     /requested module '(zmpi(?:\/\w+)?)' does not provide an export named '(\w+)'|TypeError: (pool|startPool|sharedArray|launch) is not a function/,
     importOf,
   ],
   'if $1 is a type, write type before it: import type { $1 } or export type { $1 }':
-    /(?:requested module '.+\.[cm]?ts' does not provide an export named|Named export) '(\w+)'/,
+    /^(?!.*\.[cm]?js:\d+\n)[^]*(?:requested module '.+\.[cm]?ts' does not provide an export named|Named export) '(\w+)'/,
   'Node knows no using before version 24: write const, and call free() in a finally block':
     /^\s*(?:await )?using \w+ =.*\n[^]*SyntaxError: Unexpected identifier/m,
   [`zmpi has these modules: ${Object.keys(MODULES).join(', ')}`]:
@@ -499,6 +536,9 @@ export function adviceAfterExit(
   command: string,
 ): string {
   const text = lines.join('\n')
+  // The error of a task has the words of `describeDeath`.
+  const crash = CRASHES.find(({ cause }) => text.includes(` because ${cause}`))
+  if (crash !== undefined) return crash.next
   for (const [next, sign] of Object.entries(REMEDIES)) {
     const [words, remedy] = sign instanceof RegExp ? [sign] : sign
     const match = words.exec(text)

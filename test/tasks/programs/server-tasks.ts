@@ -69,6 +69,10 @@ export async function survive(): Promise<void> {
   await handled
   await pause(1)
 }
+export function fillHeap(file: string): never {
+  touch(file)
+  for (const all: object[] = []; ;) all.push({ at: [all.length] })
+}
 export function exit(): never {
   process.exit(4)
 }

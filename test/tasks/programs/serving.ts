@@ -270,6 +270,21 @@ const rules: Record<string, () => Promise<void>> = {
     }
   },
 
+  async 'says that the heap of a rank was full'() {
+    const environment = { NODE_OPTIONS: '--max-old-space-size=40' }
+    for (const where of [{}, { launcher: 'local', hosts: 'other' }] as const) {
+      await using pool = await start({ ranks: 1, environment, ...where })
+      const [pid, file] = [await pool.tasks.pid(), join(tmpdir(), 'fills')]
+      const filled = pool.tasks.fillHeap(file)
+      await until(() => existsSync(file))
+      rmSync(file)
+      // While this program computes, the end of a rank on another host overtakes its output.
+      if ('hosts' in where) execFileSync('tail', [`--pid=${pid}`, '-s', '0.2', '-f', '/dev/null'])
+      await rejects(filled, { code: 'ERR_RANK_FAILED', message: /because its heap was full/ })
+      await rejects(pool.tasks.exit(), { code: 'ERR_RANK_FAILED', message: /^(?!.*heap)/ })
+    }
+  },
+
   async 'replaces a rank that crashes while Node waits for a read of a file'() {
     const pipe = join(tmpdir(), 'pipe')
     execFileSync('mkfifo', [pipe])

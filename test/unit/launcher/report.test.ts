@@ -85,7 +85,15 @@ describe('failureBlock', () => {
   for (const [code, signal, line, next] of [
     [13, undefined, '', 'awaits a promise that nothing will settle'],
     [1, undefined, 'SyntaxError: Cannot use import statement outside a module', '"type": "module"'],
-    [undefined, 'SIGABRT', '12: 0x12a1ae3 v8::internal::Heap::CollectGarbage [node]', '--max-old-space-size'],
+    [134, undefined, 'FATAL ERROR: Reached heap limit Allocation failed - JavaScript heap out of memory', '--max-old'],
+    [3, undefined, 'FATAL ERROR: Reached heap limit Allocation failed - JavaScript heap out of memory', '--output'],
+    [
+      undefined,
+      'SIGABRT',
+      'FATAL ERROR: invalid table size Allocation failed - JavaScript heap out of memory',
+      'split',
+    ],
+    [undefined, 'SIGTRAP', '# Check failed: !v8::internal::v8_flags.jitless', 'native code has crashed'],
     [undefined, 'SIGABRT', 'panic(main thread): unsupported uv function: x', 'let Node run the program'],
     [undefined, 'SIGABRT', 'free(): invalid pointer', 'native code has crashed'],
   ] as const)

@@ -1,0 +1,98 @@
+/** The next step often depends on the words of Node, which change between its versions. So this Node really makes each mistake. */
+import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { dirname, join } from 'node:path'
+import { fileURLToPath } from 'node:url'
+import { expect } from 'chai'
+import { zmpirun, type RunResult } from '../support/zmpirun.ts'
+
+const WORLD = "import { world } from 'zmpi'\n"
+const LEAK = 'for (const all = []; ; ) all.push({ at: [all.length] })'
+const SMALL_HEAP = ['-x', 'NODE_OPTIONS=--max-old-space-size=30']
+
+/** The first file is the program. */
+const MISTAKES: readonly (readonly [name: string, files: Readonly<Record<string, string>>, next: RegExp])[] = [
+  ['import in CommonJS', { 'a.js': WORLD, 'package.json': '{ "type": "commonjs" }' }, /^say "type": "module"/],
+  ['await in CommonJS', { 'a.cjs': 'await null' }, /^in a CommonJS file, await stands only in async functions/],
+  ['require in an ES module', { 'a.mjs': "require('zmpi')" }, /^an ES module has no require/],
+  ['require beside await', { 'a.js': "require('zmpi')\nawait null" }, /^an ES module has no require/],
+  ['await without async', { 'a.mjs': 'function f() { await null }' }, /^write async before/],
+  ['await without async in TypeScript', { 'a.mts': 'function f(): void { await null }' }, /^write async before/],
+  ['__dirname in an ES module', { 'a.mjs': '__dirname' }, /write import\.meta\.dirname$/],
+  ['an import from the wrong module', { 'a.mjs': "import { pool } from 'zmpi'" }, /^pool is in zmpi\/pool/],
+  ['an import without extension', { 'a.mjs': "import './b'", 'b.js': '' }, /write '\.\/b\.js'$/],
+  ['an import of a folder', { 'a.mjs': "import './lib'", 'lib/index.js': '' }, /'\.\/lib\/index\.js'/],
+  ['a missing file', { 'a.mjs': "import './b.mjs'" }, /^an import names a file that is there/],
+  ['a missing package', { 'a.cjs': "require('left-pad')" }, /npm install left-pad$/],
+  ['an alias', { 'a.mts': "import '@/b'" }, /^this is an alias of tsconfig\.json/],
+  ['JSON without its type', { 'a.mjs': "import './b.json'", 'b.json': '{}' }, /with { type: 'json' }$/],
+  ['an export of a type', { 'a.mts': "export { T } from './b.mts'", 'b.mts': 'export type T = 1' }, /^if T is a type/],
+  [
+    'a name that CommonJS hides',
+    { 'a.mjs': "import { x } from './b.cjs'", 'b.cjs': 'module.exports = {}' },
+    /^see .*a\.mjs:1$/,
+  ],
+  ['hidden TypeScript', { 'a.mjs': "await import('./b.t' + 's')", 'b.ts': 'enum A {}' }, /has seen no TypeScript/],
+  ['a decorator', { 'a.mts': '@logged\nclass A {}' }, /^Node knows no decorators/],
+  ['JSX', { 'a.mjs': "import './b.jsx'", 'b.jsx': '' }, /^Node knows no JSX/],
+  ['a missing await', { 'a.mjs': `${WORLD}const half = world.split(0)\nhalf.barrier()` }, /^half may be a promise/],
+  ['a relative path', { 'a.cjs': "require('fs').readFileSync('b.txt')" }, /^a relative path starts from/],
+  ['a thrown text', { 'a.mjs': "throw 'no'" }, /^throw an Error instead/],
+  ['a promise that never settles', { 'a.mjs': 'await new Promise(() => {})' }, /a promise that nothing will settle$/],
+  ['process.abort()', { 'a.mjs': 'process.abort()' }, /^native code has crashed/],
+  // Node 20 crashes. Later ones throw.
+  ['an endless array', { 'a.mjs': 'for (const all = []; ; ) all.push(1)' }, /^an array or an object|^see .*mjs:1$/],
+]
+
+describe('the next step @more', () => {
+  let directory: string
+  beforeEach(() => {
+    directory = mkdtempSync(join(tmpdir(), 'zmpi-advice-'))
+    mkdirSync(join(directory, 'node_modules'))
+    symlinkSync(fileURLToPath(new URL('../../..', import.meta.url)), join(directory, 'node_modules/zmpi'))
+  })
+  afterEach(() => rmSync(directory, { recursive: true }))
+
+  function run(files: Readonly<Record<string, string>>, ...words: string[]): Promise<RunResult> {
+    for (const [name, text] of Object.entries(files)) {
+      mkdirSync(dirname(join(directory, name)), { recursive: true })
+      writeFileSync(join(directory, name), `${text}\n`)
+    }
+    return zmpirun(words.includes('-n') ? words : ['-n', '1', ...words], { cwd: directory })
+  }
+  const nextOf = ({ stderr }: RunResult): string => /^ {2}next: (.*)/m.exec(stderr)?.[1] ?? stderr
+  const inShell = (script: string): string[] => ['bash', '--norc', '-c', script, process.execPath]
+
+  for (const [name, files, next] of MISTAKES)
+    it(`after ${name}`, async () => {
+      expect(nextOf(await run(files, Object.keys(files)[0] ?? ''))).to.match(next)
+    })
+
+  it('after a full heap allows more, and the report shows the words of Node instead of its frames', async () => {
+    const result = await run({ 'a.mjs': LEAK }, ...SMALL_HEAP, 'a.mjs')
+    expect(nextOf(result)).to.include('--max-old-space-size')
+    expect(result.stderr).to.match(/its last lines:\n {2}\| FATAL ERROR: .* heap out of memory\n {2}next: /)
+  })
+
+  it('after a full heap is the same if a script has started Node', async () => {
+    const result = await run({ 'a.mjs': LEAK }, ...SMALL_HEAP, ...inShell('"$0" a.mjs; exit $?'))
+    expect(nextOf(result)).to.include('--max-old-space-size')
+  })
+
+  it('after a full heap in a task names the rank', async () => {
+    const text = `import { pool } from 'zmpi/pool'\nawait (await pool({ leak() { ${LEAK} } })).leak()`
+    const result = await run({ 'a.mjs': text }, '-n', '2', ...SMALL_HEAP, 'a.mjs')
+    expect(result.stderr).to.include(
+      'rank 1 was killed by SIGABRT because its heap was full while it ran the task leak',
+    )
+    expect(nextOf(result)).to.include('--max-old-space-size')
+  })
+
+  it('after a limit of virtual memory names that', async () => {
+    expect(nextOf(await run({}, ...inShell('ulimit -v 300000; exec "$0" -e 0')))).to.include('ulimit -v')
+  })
+
+  it('after a limit of CPU time names that', async () => {
+    expect(nextOf(await run({}, ...inShell('ulimit -St 1; while :; do :; done')))).to.include('ulimit -t')
+  })
+})
