@@ -141,7 +141,20 @@ const sampling = setInterval(() => {
   samples.push({ megabytes, descriptors: readdirSync('/proc/self/fd').length })
 }, 1000)
 
-await Promise.all([refuseAtTimes(), ...Array.from({ length: CLIENTS * concurrency }, client)])
+/** MiB of objects and buffers that are still in use. Resident memory also has garbage, which would hide a slow leak. */
+function liveMegabytes(): number {
+  if (globalThis.gc === undefined) throw new Error('start the soak by npm run soak, which gives Node --expose-gc')
+  globalThis.gc()
+  const { heapUsed, external } = process.memoryUsage()
+  return (heapUsed + external) / 2 ** 20
+}
+
+const [liveBefore] = await Promise.all([
+  pause(0.4 * minutes * 60_000).then(liveMegabytes),
+  refuseAtTimes(),
+  ...Array.from({ length: CLIENTS * concurrency }, client),
+])
+const liveAfter = liveMegabytes()
 clearInterval(sampling)
 const deadline = performance.now() + 60_000
 while (pool.state.ready < RANKS && performance.now() < deadline) await pause(100)
@@ -160,6 +173,7 @@ const growth = (of: (sample: Sample) => number): readonly [number, number] => {
 const [memoryBefore, memoryAfter] = growth(({ megabytes }) => megabytes)
 const [openBefore, openAfter] = growth(({ descriptors }) => descriptors)
 if (memoryAfter > 1.3 * memoryBefore + 20) complain('memory grows')
+if (liveAfter > liveBefore + 3) complain('objects stay in use')
 if (openAfter > openBefore + 20) complain('descriptors stay open')
 server.close()
 agent.destroy()
@@ -168,5 +182,6 @@ rmSync(directory, { recursive: true })
 
 say(`${counts.asked} requests: ${state.done} done, ${state.failed} failed as they should`)
 say(`memory ${memoryBefore.toFixed(0)} → ${memoryAfter.toFixed(0)} MiB, descriptors ${openBefore} → ${openAfter}`)
+say(`in use after a collection: ${liveBefore.toFixed(1)} → ${liveAfter.toFixed(1)} MiB`)
 for (const [problem, times] of problems) say(`FAILED ${times} times: ${problem}`)
 process.exitCode = problems.size > 0 ? 1 : 0
