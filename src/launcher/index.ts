@@ -161,7 +161,7 @@ async function run(settings: LaunchSettings, prepared: Prepared): Promise<Launch
     const environment = isWindows ? process.env : { ...process.env }
     const request = { ...prepared, environment, targets, input, isEmbedded: true }
     const insight = options.stats ? new (await import('./insight.ts')).Insight(request) : undefined
-    const { exitCode, failure, ranks } = await launchJob(insight?.request ?? request, (job) => {
+    const { exitCode, failure, lastLines, ranks } = await launchJob(insight?.request ?? request, (job) => {
       if (handleSignals) cleanUp.push(listenToSignals(job, () => process.exit(130)))
       signal.throwIfAborted()
       let later: NodeJS.Immediate | undefined
@@ -174,7 +174,7 @@ async function run(settings: LaunchSettings, prepared: Prepared): Promise<Launch
     })
     signal.throwIfAborted()
     const result = { exitCode, stdout: stdout.text(exitCode), stderr: stderr.text(exitCode), ranks }
-    if (servers !== undefined) return { ...result, error: failure && jobError(failure) }
+    if (servers !== undefined) return { ...result, error: failure && jobError(failure, lastLines) }
     return insight === undefined ? result : { ...result, statistics: insight.statistics() }
   } catch (error) {
     return rethrow(error)

@@ -53,6 +53,8 @@ type RequestHandler = (rank: number, content: unknown, reply: (answer: unknown) 
 export interface JobResult {
   readonly exitCode: number
   readonly failure: FailureCause | undefined
+  /** The last lines of the rank that has failed. */
+  readonly lastLines: readonly string[]
   readonly ranks: readonly RankResult[]
 }
 
@@ -166,7 +168,9 @@ export class Job {
       for (const text of [...unawaitedWarnings(this.#records), leftoversWarning(leftovers, this.#speaker)])
         if (text !== undefined) this.#say(`warning: ${text}`)
     await output.drained()
-    return { exitCode: this.status, failure: this.#failure.first, ranks: this.#records.map((each) => each.result()) }
+    const { first } = this.#failure
+    const lastLines = first?.kind === 'process' ? output.lastWords(first.rank).lines : []
+    return { exitCode: this.status, failure: first, lastLines, ranks: this.#records.map((each) => each.result()) }
   }
 
   /** The exit status, as far as it is decided. */

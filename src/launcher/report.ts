@@ -56,10 +56,10 @@ export function failureBlock(facts: FailureFacts): string {
   return [`${speaker}: ${where}${what}`, ...below.map((line) => `  ${line}`), ''].join('\n')
 }
 
-/** The error by which a program learns that its job has failed. */
-export function jobError(failure: FailureCause): MpiError {
+/** The error by which a program learns that its job has failed. @param lines the last ones of the rank that has failed */
+export function jobError(failure: FailureCause, lines: readonly string[] = []): MpiError {
   const lastWords = { lines: [], alreadyShown: true }
-  const [what] = explain({ failure, rank: undefined, lastWords, others: 0, activity: [] }, [])
+  const [what] = explain({ failure, rank: undefined, lastWords, others: 0, activity: [] }, lines)
   const code =
     failure.kind === 'deadlock' ? 'ERR_DEADLOCK' : failure.kind === 'timeout' ? 'ERR_TIMEOUT' : 'ERR_RANK_FAILED'
   if ('rank' in failure) return new MpiError(code, `rank ${failure.rank} ${what}`, { rank: failure.rank })
@@ -136,9 +136,9 @@ function explain(
   switch (failure.kind) {
     case 'process': {
       const { code, signal } = failure.end
-      const what = describeEnd(code, signal)
+      const what = describeDeath(failure.end, words)
       const crash = crashOf(failure.end, words)
-      if (crash !== undefined) return [what, `${crash.cause}: ${crash.next}`]
+      if (crash !== undefined) return [what, crash.next]
       if (speaker === 'zmpi') return [what, 'see what it has printed, and what its launcher says of it']
       if (signal !== undefined) return [what, afterSignal(signal)]
       const advice = adviceAfterExit(code, words, !lastWords.alreadyShown, command)
@@ -277,12 +277,12 @@ const CRASHES = [
   {
     words: /^(?:FATAL ERROR:|# Fatal) .*invalid (?:size|array length|table size)/m,
     cause: 'an array or an object grew too large for V8',
-    next: 'split it, or keep its numbers in a typed array',
+    next: 'split that value into several, or keep its numbers in a typed array',
   },
   {
     words: /^FATAL ERROR: .*heap out of memory/m,
     cause: 'its heap was full',
-    next: '-x NODE_OPTIONS=--max-old-space-size=8192 allows 8 GiB',
+    next: 'allow a larger heap, such as 8 GiB: -x NODE_OPTIONS=--max-old-space-size=8192',
   },
   {
     words: /^(?:FATAL ERROR:|# Fatal) .*process (?:OOM|out of memory)|std::bad_alloc/m,

@@ -115,6 +115,16 @@ describe('a session', function () {
       .and.include({ message: 'forgotten', rank: 1 })
   })
 
+  it('says that the heap of a rank was full @more', async () => {
+    ranks = await startSession({ ...SETTINGS, environment: { NODE_OPTIONS: '--max-old-space-size=40' } })
+    const death = await ranks
+      .run(({ world }) => {
+        for (const all: object[] = []; world.rank === 1;) all.push({ at: [all.length] })
+      })
+      .catch((error: unknown) => error)
+    expect(death).to.include({ rank: 1, message: 'rank 1 was killed by SIGABRT because its heap was full' })
+  })
+
   it('rejects although a rank still computes, and goes on when that is over @more', async () => {
     ranks = await startSession(SETTINGS)
     const failed = await ranks

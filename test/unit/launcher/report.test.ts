@@ -85,7 +85,12 @@ describe('failureBlock', () => {
   for (const [code, signal, line, next] of [
     [13, undefined, '', 'awaits a promise that nothing will settle'],
     [1, undefined, 'SyntaxError: Cannot use import statement outside a module', '"type": "module"'],
-    [134, undefined, 'FATAL ERROR: Reached heap limit Allocation failed - JavaScript heap out of memory', '--max-old'],
+    [
+      134,
+      undefined,
+      'FATAL ERROR: Reached heap limit Allocation failed - JavaScript heap out of memory',
+      'larger heap',
+    ],
     [3, undefined, 'FATAL ERROR: Reached heap limit Allocation failed - JavaScript heap out of memory', '--output'],
     [
       undefined,

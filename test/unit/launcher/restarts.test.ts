@@ -60,7 +60,7 @@ describe('the runs of a job', () => {
         hosts.push(plan.placements.map(({ host }) => host.name).join(' '))
         const failure = left.shift()?.(runs)
         runs.goOn(failure)
-        return Promise.resolve({ exitCode: exitStatus(failure), failure, ranks: [] })
+        return Promise.resolve({ exitCode: exitStatus(failure), failure, lastLines: [], ranks: [] })
       },
       () => {},
     )
