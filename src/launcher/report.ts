@@ -29,6 +29,8 @@ export interface FailureFacts {
 const MOST_LISTED = 32
 /** How ranks wait that serve a pool of `zmpi/pool`. */
 const SERVING = 'messages(source 0, tag 1) on world.duplicate'
+/** A command that starts Node. A path with spaces is quoted. */
+const NODE_COMMAND = /^(?:'[^']*node'|"[^"]*node\.exe"|\S*node(?:\.exe)?) /
 
 function remedyOfDeadlock(report: string): string {
   if (!report.includes(SERVING)) return 'compare both ends of each wait: rank, tag, communicator and order of the calls'
@@ -223,7 +225,7 @@ const REPORT_IT = 'run it again with --verbose; if it stays, report it with this
 const AWAIT_SENDS = 'await the sends, or finalize(), before process.exit; or let the script end by itself'
 
 function afterStart(code: string | undefined, command: string): string {
-  if (code === 'ENOENT' && /^\S*node /.test(command))
+  if (code === 'ENOENT' && NODE_COMMAND.test(command))
     return 'this Node was removed, as by an upgrade; start the program again'
   if (code === 'ENOENT') return 'see its first line (#!): the interpreter that it names is not there'
   return code === 'EAGAIN' || code === 'EMFILE'
@@ -497,7 +499,9 @@ function importOfDirectory([, path = '', importer = '']: RegExpExecArray): strin
 /** zmpirun gives no loader to a program in JavaScript in which it has seen no TypeScript. */
 function withoutLoader(_: RegExpExecArray, command: string): string | undefined {
   // Words with spaces are quoted.
-  return /(?:^|\/)node'? .*(?<!\/dist\/lib\/\w+\/\w+)\.[cm]?js(?:'? |'?$)/.test(command)
+  return /(?:^|\/)node(?:\.exe)?['"]? .*(?<!\/dist\/lib\/\w+\/\w+)\.[cm]?js['"]?(?: |$)/.test(
+    command.replaceAll('\\', '/'),
+  )
     ? 'zmpirun has seen no TypeScript in this program: call it .mts instead of .mjs, or .ts instead of .js'
     : undefined
 }
@@ -556,10 +560,10 @@ export function adviceAfterExit(
       ? 'the error names no line of the program; --log-level debug shows what happened before it'
       : `it comes from the package ${origin}, and names no line of the program: see where that uses it`
   // Node has printed the line that awaits since version 22.
-  if (code === 13 && /^\S*node /.test(command) && (lines.length === 0 || lines.at(-1)?.trim() === '^'))
+  if (code === 13 && NODE_COMMAND.test(command) && (lines.length === 0 || lines.at(-1)?.trim() === '^'))
     return 'a script of Node ends so when it awaits a promise that nothing will settle'
   if (lines.length > 0) return '--output DIR keeps all that each rank prints'
-  return /^\S*node /.test(command)
+  return NODE_COMMAND.test(command)
     ? `it printed no error: look for process.exit(${code}) or process.exitCode in the program`
     : 'it printed nothing on stderr: --output DIR keeps all that each rank prints'
 }

@@ -459,6 +459,19 @@ describe('what is said of an uncaught exception', () => {
       expect(adviceAfterExit(1, [text], true, 'node ring.ts')).to.match(next)
     })
 
+  for (const [node, file] of [
+    ["'/opt/my tools/node'", "'/my work/a.mjs'"],
+    [String.raw`"C:\Program Files\nodejs\node.exe"`, String.raw`"C:\my work\a.mjs"`],
+    [String.raw`C:\nodejs\node.exe`, 'a.mjs'],
+  ])
+    it(`knows that ${node} is Node`, () => {
+      const command = `${node} ${file}`
+      expect(adviceAfterExit(13, [], false, command)).to.include('a promise that nothing will settle')
+      expect(adviceAfterExit(3, [], false, command)).to.include('process.exit(3)')
+      const typed = ['TypeError [ERR_UNKNOWN_FILE_EXTENSION]: Unknown file extension ".ts" for b.ts']
+      expect(adviceAfterExit(1, typed, true, command)).to.include('has seen no TypeScript')
+    })
+
   it('lets Node run a program that fails under Deno', () => {
     const printed = ['error: Uncaught (in promise) MpiError: Deno cannot run zmpi: let Node run this program']
     expect(adviceAfterExit(1, printed, false, 'deno run -A ring.ts')).to.match(
