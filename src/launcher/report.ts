@@ -314,7 +314,7 @@ function afterSignal(signal: NodeJS.Signals): string {
     return 'native code has crashed: after ulimit -c unlimited a core file shows where'
   switch (signal) {
     case 'SIGKILL':
-      return 'the system kills so when memory runs out: see dmesg, or start fewer ranks'
+      return 'the system kills so when memory runs out: see dmesg, or start fewer ranks; it also kills so at the limit of ulimit -t'
     case 'SIGXCPU':
       return 'it has used up its CPU time: raise ulimit -t, or ask the scheduler for more'
     default:

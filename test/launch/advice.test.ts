@@ -92,7 +92,9 @@ describe('the next step @more', () => {
     expect(nextOf(await run({}, ...inShell('ulimit -v 300000; exec "$0" -e 0')))).to.include('ulimit -v')
   })
 
-  it('after a limit of CPU time names that', async () => {
-    expect(nextOf(await run({}, ...inShell('ulimit -St 1; while :; do :; done')))).to.include('ulimit -t')
-  })
+  // The system sends SIGXCPU at a soft limit, and SIGKILL at a hard one.
+  for (const limit of ['ulimit -St 1', 'ulimit -t 1'])
+    it(`after ${limit} names the limit of CPU time`, async () => {
+      expect(nextOf(await run({}, ...inShell(`${limit}; while :; do :; done`)))).to.include('ulimit -t')
+    })
 })
