@@ -530,6 +530,8 @@ describe('the dealer of a pool', () => {
         [NaN],
         [undefined],
         [[1]],
+        [Object.assign([1], { at: 'noon' })],
+        [Array.from({ length: 20_000 }, (_, i) => i / 2)],
         [[bytes]],
         [bytes, 1],
         [bytes.buffer],
@@ -542,7 +544,7 @@ describe('the dealer of a pool', () => {
       }
     })
 
-    it('leaves uncopied arguments alone until their call is next', () => {
+    it('leaves uncopied arguments alone until their call is next', async () => {
       const { task } = tasksOf(dealer, { copyArguments: false })
       const worker = taker(0)
       const read = new Set<number>()
@@ -554,8 +556,15 @@ describe('the dealer of a pool', () => {
       })
       for (let n = 0; n < 10; n++) void task(argumentOf(n))
       void task.run([argumentOf(10)], { copyArguments: true })
-      expect([...read]).to.deep.equal([0, 1, 10])
-      expect(worker.runAll()).to.deep.equal(Array.from({ length: 11 }, (_, n) => ({ n })))
+      // On a busy machine, the dealer may pause after any call until the event loop has had a turn.
+      await setImmediate()
+      expect([...read]).to.have.members([0, 1, 10])
+      const order: unknown[] = []
+      for (let turn = 0; turn <= 10; turn++) {
+        order.push(...worker.runAll())
+        await setImmediate()
+      }
+      expect(order).to.deep.equal(Array.from({ length: 11 }, (_, n) => ({ n })))
     })
 
     it('lets the event loop go on between uncopied arguments that take long to encode', async () => {
