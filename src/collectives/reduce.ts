@@ -5,6 +5,7 @@
  * other ranks would wait for it. At the end, the ranks tell each other whether they have a `Failure`. If one has, all reject.
  */
 import { MpiError } from '../errors.ts'
+import { unboxed } from '../unboxed.ts'
 import { byteLengthOf, checkArray, isTypedArray, type TypedArray } from '../wire/types.ts'
 import { allgatherBlocks } from './allgather.ts'
 import { checkCut, checkOp, checkPartition, place } from './arguments.ts'
@@ -72,7 +73,9 @@ function foldValue<T>(
   if (foldHere === undefined) return foldByMessages(channel, operand, op, root)
   const getsResult = root === undefined || root === channel.rank
   const work = (array === operand && getsResult ? copyOf(operand as TypedArray) : array) as TypedArray
-  return foldHere(work).then(() => (getsResult ? ((array === operand ? work : work[0]) as T) : undefined))
+  return foldHere(work).then(() =>
+    getsResult ? ((array === operand ? work : unboxed(work[0] as number)) as T) : undefined,
+  )
 }
 
 function foldInto<A extends TypedArray>(

@@ -8,6 +8,7 @@ import { DefaultDeserializer, DefaultSerializer } from 'node:v8'
 import { crc32 } from 'node:zlib'
 import { show } from '../errors.ts'
 import { sharedMemory } from '../transport/shared-memory/memory-file.ts'
+import { hasKeysBesideIndexes } from '../wire/tree.ts'
 import type { TypedArray } from '../wire/types.ts'
 import { arrayTypeOf, createArray, type Content, type Description, type StoredArray } from './files.ts'
 
@@ -67,14 +68,49 @@ export function restoreState({ description: { names, isAmended }, arrays, rest: 
   const deserializer = new CopyingDeserializer(bytes)
   deserializer.readHeader()
   const rest = deserializer.readValue() as Record<string, unknown>
-  const state = Object.fromEntries(names.map((name) => [name, arrays.get(name) ?? rest[name]]))
   const amendments = isAmended === true ? (deserializer.readValue() as Amendment[]) : []
+  unboxNumbers([rest, amendments])
+  const state = Object.fromEntries(names.map((name) => [name, arrays.get(name) ?? rest[name]]))
   for (const [stored, hasNoPrototype, properties] of amendments) {
     const target = stored === rest ? state : stored
     if (hasNoPrototype) Object.setPrototypeOf(target, null)
     for (const [name, property] of properties) Object.defineProperty(target, name, property)
   }
   return state
+}
+
+/** Replaces each array of numbers within a value by a copy, because V8's deserializer boxes the numbers: see unboxed.ts. */
+function unboxNumbers(root: object): void {
+  const owners = new Set([root])
+  const copies = new Map<object, number[]>()
+  const copyOf = (value: unknown): number[] | undefined => {
+    if (typeof value !== 'object' || value === null || ArrayBuffer.isView(value) || owners.has(value)) return undefined
+    if (copies.has(value)) return copies.get(value)
+    const hasNumbers = isPlainArray(value) && value.every((element) => typeof element === 'number')
+    if (!hasNumbers) return void owners.add(value)
+    // Unlike `slice`, `map` chooses the form of its result by the elements.
+    const copy = value.map((number) => number)
+    copies.set(value, copy)
+    return copy
+  }
+  // The loop also reaches the owners that it adds.
+  for (const owner of owners) {
+    if (owner instanceof Map || owner instanceof Set) {
+      const entries = [...owner.entries()]
+      owner.clear()
+      for (const [key, item] of entries)
+        if (owner instanceof Map) owner.set(copyOf(key) ?? key, copyOf(item) ?? item)
+        else owner.add(copyOf(key) ?? key)
+    }
+    for (const key of isPlainArray(owner) ? owner.keys() : Object.getOwnPropertyNames(owner)) {
+      const copy = copyOf(Reflect.get(owner, key))
+      if (copy !== undefined) Reflect.set(owner, key, copy)
+    }
+  }
+}
+
+function isPlainArray(value: object): value is unknown[] {
+  return Array.isArray(value) && !hasKeysBesideIndexes(value)
 }
 
 /** Gives each typed array memory of its own. Node would return views of the serialised bytes, whose `buffer` holds other values. */
@@ -169,7 +205,9 @@ class Inspection {
     if (!isKnown(value)) throw this.#unsavable(`an instance of ${value.constructor?.name || 'a class'}`)
     if (Array.isArray(value)) {
       this.#mix(value.length)
-      for (let index = 0; index < value.length; index++) this.#visit(value[index], index)
+      // Not `value[index]`: see unboxed.ts.
+      let index = 0
+      for (const element of value) this.#visit(element, index++)
       return
     }
     if (types.isBoxedPrimitive(value)) return this.#mix(value.valueOf())

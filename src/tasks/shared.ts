@@ -6,6 +6,7 @@ import { inspect } from 'node:util'
 import { session } from '../bootstrap/world.ts'
 import { pause } from '../globals.ts'
 import { MpiError, world, type Communicator } from '../index.ts'
+import { unboxed } from '../unboxed.ts'
 import { create, keeper, TURN } from './common-state.ts'
 import type { Changes } from './keeper.ts'
 import { encodeRecord, unpackItem, type Copy, type Item } from './values.ts'
@@ -61,9 +62,9 @@ export async function counter(start = 0, communicator: Communicator = world): Pr
   return {
     async add(step = 1) {
       if (!Number.isFinite(step)) throw new RangeError(`step is ${inspect(step)}; legal: a finite number`)
-      return start + (await change<number>('add', step))
+      return unboxed(start + (await change<number>('add', step)))
     },
-    get: async () => start + (await change<number>('get')),
+    get: async () => unboxed(start + (await change<number>('get'))),
   }
 }
 

@@ -29,22 +29,30 @@ export interface Copy {
   readonly decode: () => unknown
 }
 
-/** A copy of so many objects takes some 100 µs. */
-const MOST_OBJECTS = 1000
+/** Not by index (see unboxed.ts), and not by `array.at`, which may be a property of the program. */
+function firstOf(array: readonly unknown[]): unknown {
+  return Array.prototype.at.call(array, 0)
+}
+
+/** A copy of so many objects, or of so many numbers in lists, takes some 100 µs. */
+const [MOST_OBJECTS, MOST_NUMBERS] = [1000, 10_000]
 
 /**
  * Copies the arguments of a call object by object, so their strings need no new memory. Returns undefined if the caller has to encode
- * them instead: for many objects, which take as long to copy as to encode, and for rare kinds of objects.
+ * them instead: for many objects or numbers, which take as long to copy as to encode, and for rare kinds of objects.
  * @param isAlone the values travel in a message of their own, so they may share the copy of a large array with earlier ones
  */
 export function copyOfFew(values: readonly unknown[], isAlone = true): readonly unknown[] | undefined {
   const all = values.slice()
   if (all.every((value) => typeof value !== 'object')) return all
   const copies = new Map<object, object>([[values, all]])
+  let numbers = 0
   const copyPart = <K extends string | number>(owner: Record<K, unknown>, key: K): boolean => {
     const part = owner[key]
     if (typeof part !== 'object' || part === null) return true
-    const copy = copies.get(part) ?? (copies.size < MOST_OBJECTS ? shallowCopyOf(part, isAlone) : undefined)
+    if (Array.isArray(part) && typeof firstOf(part) === 'number') numbers += part.length
+    const isFew = copies.size < MOST_OBJECTS && numbers < MOST_NUMBERS
+    const copy = copies.get(part) ?? (isFew ? shallowCopyOf(part, isAlone) : undefined)
     if (copy === undefined) return false
     copies.set(part, copy)
     owner[key] = copy
@@ -53,6 +61,8 @@ export function copyOfFew(values: readonly unknown[], isAlone = true): readonly 
   // The loop also reaches the copies that it adds.
   for (const copy of copies.values())
     if (Array.isArray(copy)) {
+      // An index would box the numbers: see unboxed.ts.
+      if (copy.every((part) => typeof part !== 'object')) continue
       for (let i = 0; i < copy.length; i++) if (typeof copy[i] === 'object' && !copyPart(copy, i)) return undefined
     } else if (isRecord(copy)) for (const key in copy) if (!copyPart(copy, key)) return undefined
   return all
@@ -83,7 +93,7 @@ export function sizeOf(value: unknown, depth = 3): number {
   if (value instanceof Map || value instanceof Set) return 64 * value.size
   if (depth === 0) return 256
   const parts: readonly unknown[] = Array.isArray(value) ? value : Object.values(value)
-  if (parts.length > 32) return parts.length * sizeOf(parts[0], depth - 1)
+  if (parts.length > 32) return parts.length * sizeOf(firstOf(parts), depth - 1)
   let bytes = 64
   for (const part of parts) bytes += sizeOf(part, depth - 1)
   return bytes

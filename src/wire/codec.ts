@@ -8,6 +8,7 @@
 import { createRequire } from 'node:module'
 import type { Packr, Unpackr } from 'msgpackr'
 import { MpiError } from '../errors.ts'
+import { isInt32, unboxed } from '../unboxed.ts'
 import { bodyOf, memoryOf, type Body, type Memory } from './body.ts'
 import type * as Graph from './graph.ts'
 import { Parts, partsHead } from './parts.ts'
@@ -119,7 +120,7 @@ export class Codec {
       if (code === Code.number) {
         if (length !== 8) throw new Error('a number has 8 bytes')
         for (let i = 0; i < 8; i++) this.#numberBytes[i] = bytes[at + i] as number
-        return this.#number[0]
+        return unboxed(this.#number[0] as number)
       }
       if (code === Code.tree) {
         this.#decoder ??= new TreeDecoder()
@@ -409,6 +410,9 @@ export class TreeDecoder {
     const doubles = this.#doubles
     const at = this.#at
     this.#at = at + count
+    let integers = 0
+    while (integers < count && isInt32(doubles[at + integers] as number)) integers++
+    if (integers === count) return this.#integers(at, count)
     // A point: an array that grows has room for many more.
     if (count === 2) return this.#begun([doubles[at], doubles[at + 1]])
     if (count === 3) return this.#begun([doubles[at], doubles[at + 1], doubles[at + 2]])
@@ -416,6 +420,15 @@ export class TreeDecoder {
     // oxlint-disable-next-line unicorn/no-new-array -- Only this gives the array its length at once.
     const array = count > LONGEST_FAST ? [] : new Array<number>(count)
     for (let i = 0; i < count; i++) array[i] = doubles[at + i] as number
+    return this.#begun(array)
+  }
+
+  /** V8 would make arrays of doubles of them if they were made at the same place as those: see unboxed.ts. */
+  #integers(at: number, count: number): unknown {
+    const doubles = this.#doubles
+    // oxlint-disable-next-line unicorn/no-new-array -- Only this gives the array its length at once.
+    const array = count > LONGEST_FAST ? [] : new Array<number>(count)
+    for (let i = 0; i < count; i++) array[i] = (doubles[at + i] as number) | 0
     return this.#begun(array)
   }
 
@@ -479,7 +492,7 @@ export class TreeDecoder {
 
   #number(): number {
     if (this.#at >= this.#end) throw new Error('it ends within the value')
-    return this.#doubles[this.#at++] as number
+    return unboxed(this.#doubles[this.#at++] as number)
   }
 
   /** Before so many tags, at least, of what is in a value. */

@@ -194,7 +194,8 @@ class Flattening {
     let isDense = !hasKeysBesideIndexes(array)
     const node: Node = [NodeKind.array]
     for (let i = 0; isDense && i < array.length; i++) {
-      const element = array[i]
+      // Not `array[i]`: see unboxed.ts.
+      const element = array.at(i)
       if (element === undefined && !(i in array)) isDense = false
       else node.push(this.#slot(element, i))
     }

@@ -4,6 +4,7 @@
  */
 import { constants } from 'node:buffer'
 import { MpiError, withArticle } from '../errors.ts'
+import { unboxed } from '../unboxed.ts'
 import type { Body } from './body.ts'
 import { TYPED_ARRAYS, type TypedArray, type TypedArrayName } from './types.ts'
 
@@ -86,7 +87,7 @@ export function typeNameOf(code: number): TypeName {
 /** Elements in `bytes` bytes of this type (of Buffer, ArrayBuffer and DataView: bytes); 1 for objects. */
 export function countOf(code: number, bytes: number): number {
   const size = ELEMENT_BYTES[code]
-  return size === undefined ? 1 : bytes / size
+  return size === undefined ? 1 : unboxed(bytes / size)
 }
 
 /**

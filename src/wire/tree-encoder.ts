@@ -14,6 +14,7 @@ import {
   KEPT_BYTES,
   LONG_COUNT,
   MESSAGE_SHAPES,
+  SHAPE_KEYS,
   Shapes,
   TREE_DEPTH,
   Tag,
@@ -150,7 +151,7 @@ export class TreeEncoder {
   /** Writes a record whose keys differ from those of the record before. */
   #otherRecord(record: object, depth: number): boolean {
     const keys = Object.keys(record)
-    const values: readonly unknown[] = Object.values(record)
+    const values = valuesOf(record, keys)
     const { length } = keys
     // A getter may have changed the record.
     if (values.length !== length || Object.getOwnPropertySymbols(record).length !== 0) return false
@@ -186,7 +187,7 @@ export class TreeEncoder {
   #array(array: readonly unknown[], depth: number): boolean {
     const { length } = array
     if (Object.getPrototypeOf(array) !== Array.prototype || hasKeysBesideIndexes(array, length)) return false
-    // `array[0]` could make V8 convert an array of doubles to an array of objects.
+    // Not `array[0]`: see unboxed.ts.
     if (typeof array.at(0) === 'number' && this.#numbers(array, length)) return true
     this.#put(Tag.array, length)
     for (let i = 0; i < length; i++) {
@@ -202,12 +203,8 @@ export class TreeEncoder {
     // A long count is a number too, and stands before them.
     const first = length < LONG_COUNT ? this.#at : this.#at + 1
     if (first + length > this.#doubles.length) this.#grow(1 + length)
-    const doubles = this.#doubles
-    for (let i = 0; i < length; i++) {
-      const element = array[i]
-      if (typeof element !== 'number') return false
-      doubles[first + i] = element
-    }
+    const copy = length <= FEW_NUMBERS ? copyFewNumbers : copyManyNumbers
+    if (copy(array, this.#doubles, first) !== first + length) return false
     this.#put(Tag.numbers, length)
     this.#at = first + length
     return true
@@ -355,6 +352,41 @@ export class TreeEncoder {
     this.#words = new Int32Array(bytes.buffer)
     this.#views = []
   }
+}
+
+/** Tuples and lists of arguments are as short as that. */
+const FEW_NUMBERS = 16
+/** A slice of so many numbers is small enough for V8's young generation. */
+const SLICE_NUMBERS = 2048
+
+/** Copies the elements of an array as far as they are numbers, and not by index (see unboxed.ts). Returns where they end in the target. */
+function copyFewNumbers(array: readonly unknown[], target: Float64Array, at: number): number {
+  for (const element of array) {
+    if (typeof element !== 'number') break
+    target[at++] = element
+  }
+  return at
+}
+
+/** Like `copyFewNumbers`. An iterator takes several times as long as an index, so this one reads slices by index. */
+function copyManyNumbers(array: readonly unknown[], target: Float64Array, at: number): number {
+  for (let from = 0; from < array.length; from += SLICE_NUMBERS) {
+    const slice = array.slice(from, from + SLICE_NUMBERS)
+    for (let i = 0; i < slice.length; i++) {
+      const element = slice[i]
+      if (typeof element !== 'number') return at
+      target[at++] = element
+    }
+  }
+  return at
+}
+
+/** Like `Object.values`, which takes twice as long for a large dictionary, because it lists the keys again. */
+function valuesOf(record: object, keys: readonly string[]): readonly unknown[] {
+  if (keys.length <= SHAPE_KEYS) return Object.values(record)
+  const values = keys.map((key) => (record as Readonly<Record<string, unknown>>)[key])
+  // A getter may have deleted a later key.
+  return values.includes(undefined) ? Object.values(record) : values
 }
 
 /** Characters that need two bytes. V8 knows without a search that a string of single bytes has none. */

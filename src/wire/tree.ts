@@ -60,8 +60,8 @@ export const HEAD_WORDS = 3
 export const TREE_DEPTH = 200
 /** A string that outlives its message keeps its chunk in memory: so much more than itself at most. */
 export const CHUNK_CHARACTERS = 1024
-/** An object with more keys is a dictionary: no two are alike. */
-export const SHAPE_KEYS = 32
+/** An object with more keys is a dictionary. */
+export const SHAPE_KEYS = 256
 /** Shapes in a message; objects of further ones are dictionaries. */
 export const MESSAGE_SHAPES = 64
 
@@ -89,13 +89,17 @@ export interface Shape {
 /** A power of two. */
 const SLOTS = 256
 /** Keys with a longer text make no shape: they would be kept for long. */
-const KNOWN_BYTES = 1024
+const KNOWN_CHARACTERS = 8192
+/** An object with more keys may be a row of a wide table, or a dictionary whose keys never come again. */
+const FEW_KEYS = 16
 
 /** The sender's: finds the shape that has the same keys. Of two that share a slot the later one stays. */
 export class Shapes {
   readonly #slots: (Shape | undefined)[] = Array.from({ length: SLOTS }, () => undefined)
   /** The one that was found last: most often it is the next too. */
   last: Shape | undefined = undefined
+  /** By their slots: keys that are more than a few and have come once. They get a shape if they come again. */
+  readonly #candidates = new Map<number, readonly string[]>()
 
   /** Undefined for keys that make no shape. */
   of(keys: readonly string[]): Shape | undefined {
@@ -104,10 +108,14 @@ export class Shapes {
     const slot = slotOf(keys)
     const known = this.#slots[slot]
     if (known !== undefined && isSame(known.keys, keys)) return (this.last = known)
+    if (keys.reduce((characters, key) => characters + key.length, 0) > KNOWN_CHARACTERS) return undefined
+    if (keys.length > FEW_KEYS && !isSame(this.#candidates.get(slot) ?? [], keys)) {
+      this.#candidates.set(slot, keys)
+      return undefined
+    }
     const text = Buffer.from(keys.map((key) => `${key}\0`).join(''))
     // A key may hold a zero or what UTF-8 cannot carry.
-    if (keys.includes('__proto__') || text.length > KNOWN_BYTES || !isSame(split(text.toString()) ?? [], keys))
-      return undefined
+    if (keys.includes('__proto__') || !isSame(split(text.toString()) ?? [], keys)) return undefined
     return (this.last = this.#slots[slot] = { keys, words: wordsOf(text), bytes: text.length, message: 0, index: 0 })
   }
 }
@@ -147,7 +155,7 @@ function wordsOf(text: Uint8Array): Int32Array {
 
 /** The receiver's: the keys that a text stands for. */
 export class KeyTexts {
-  readonly #known = new Map<string, readonly string[]>()
+  readonly #known = new Map<string, KnownKeys>()
   /** Most often the latest text is the next one, too. */
   #last = { words: new Int32Array(0), bytes: 0, keys: [] as readonly string[] }
 
@@ -157,13 +165,27 @@ export class KeyTexts {
     // Others may change the memory meanwhile.
     const copy = words.slice(at, at + padded(bytes) / 4)
     const text = Buffer.from(copy.buffer).toString('utf8', 0, bytes)
-    const keys = this.#known.get(text) ?? split(text)?.map(asKey)
-    if (keys === undefined || keys.length > SHAPE_KEYS || !keys.every(isKey)) throw new Error('no keys of a shape')
+    const known = this.#known.get(text) ?? keysIn(text)
     if (this.#known.size === SLOTS) this.#known.clear()
-    this.#known.set(text, keys)
-    this.#last = { words: copy, bytes, keys }
-    return keys
+    this.#known.set(text, known)
+    this.#last = { words: copy, bytes, keys: known.keys }
+    return known.keys
   }
+}
+
+interface KnownKeys {
+  readonly keys: readonly string[]
+  /**
+   * An object with these keys, if they are more than a few. V8 makes a hash table of an object that gets many keys one by one, unless it
+   * knows such an object. The program's loops over hash tables take ten times as long.
+   */
+  readonly example: object | undefined
+}
+
+function keysIn(text: string): KnownKeys {
+  const keys = split(text)?.map(asKey)
+  if (keys === undefined || keys.length > SHAPE_KEYS || !keys.every(isKey)) throw new Error('no keys of a shape')
+  return { keys, example: keys.length > FEW_KEYS ? Object.fromEntries(keys.map((key) => [key, 0])) : undefined }
 }
 
 function isAt(some: Int32Array, words: Int32Array, at: number): boolean {
@@ -206,7 +228,8 @@ export function hasKeysBesideIndexes(array: readonly unknown[], elements = eleme
 function elementsOf(array: readonly unknown[]): number {
   if (array.length > LONG_ARRAY) return 0
   let elements = 0
-  for (let i = 0; i < array.length; i++) if (i in array) elements++
+  // Not `i in array`: see unboxed.ts.
+  for (let i = 0; i < array.length; i++) if (Object.hasOwn(array, i)) elements++
   return elements
 }
 

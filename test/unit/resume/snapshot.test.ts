@@ -93,6 +93,32 @@ describe('a state as a file', () => {
     expect(Object.getOwnPropertyDescriptor(state.hidden, 'id')).to.include({ value: 7, enumerable: false })
   })
 
+  it('keeps an array of numbers one array, wherever it occurs', () => {
+    const list = [1.5, -0, NaN]
+    const state = roundTrip({
+      list,
+      within: [{ list }, Object.assign([1], { list })] as const,
+      map: new Map([[1, 2], [list, list], [3, 4]] as [unknown, unknown][]), // prettier-ignore
+      set: new Set([1, list, 2]),
+      error: Object.assign(new Error('gone', { cause: list }), { list }),
+      hidden: Object.defineProperty({ list }, 'list', { writable: false, enumerable: false }),
+      sparse: Object.assign([], { 1: 5, length: 3 }),
+    })
+    const { within, map, set, error, hidden } = state
+    const places = [
+      within[0].list,
+      within[1].list,
+      map.get(state.list),
+      [...set][1],
+      error.cause,
+      error.list,
+      hidden.list,
+    ]
+    expect(places.map((each) => each === state.list)).to.deep.equal(places.map(() => true))
+    expect([state.list, [...map.values()]]).to.deep.equal([list, [2, list, 4]])
+    expect([state.sparse.length, Object.keys(state.sparse)]).to.deep.equal([3, ['1']])
+  })
+
   it('gives arrays within objects memory of their own', () => {
     const views = [Uint8Array.of(1, 2, 3), Float64Array.of(4), Buffer.from('five'), new DataView(new ArrayBuffer(6))]
     const state = roundTrip({ views })

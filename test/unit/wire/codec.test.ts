@@ -326,6 +326,9 @@ describe('Codec', () => {
       expect(arrived(map)).to.deep.equal(new Map<unknown, unknown>([[1, { more: 2 }], [2, 2]])) // prettier-ignore
       const shrinking = { get a() { return delete (this as { b?: number }).b }, b: 1 } // prettier-ignore
       expect(arrived(shrinking)).to.deep.equal({ a: true })
+      const words = Object.fromEntries(Array.from({ length: 1000 }, (_, i) => [`word ${i}`, i]))
+      const large = { get a(): boolean { return delete (this as { b?: number }).b }, b: 1, ...words } // prettier-ignore
+      expect(arrived(large)).to.deep.equal({ ...words, a: true })
       const again = { get a() { return delete (this as { b?: number }).b }, b: 1 } // prettier-ignore
       expect(arrived([{ a: 0, b: 0 }, again, { a: 2, b: 3 }])).to.deep.equal([
         { a: 0, b: 0 },

@@ -40,7 +40,8 @@ function message(values: readonly Word[], texts: readonly string[] = [], blockBy
       continue
     }
     if (typeof value === 'string') {
-      tags.push(Tag.shape, value.length)
+      tags.push(Tag.shape, Math.min(value.length, LONG_COUNT))
+      if (value.length >= LONG_COUNT) numbers.push(value.length)
       const words = Buffer.alloc(8 * Math.ceil(value.length / 8), value)
       for (let at = 0; at < words.length; at += 8) numbers.push(words.readDoubleLE(at))
       continue
@@ -97,11 +98,21 @@ describe('the form of trees', () => {
   it('carries objects of any number of keys and of shapes', () => {
     const record = (shape: number, keys: number): object =>
       Object.fromEntries(Array.from({ length: keys }, (_, i) => [`${shape} ${i}`, i]))
-    for (const keys of [0, 1, 7, 8, 9, SHAPE_KEYS, SHAPE_KEYS + 1]) {
-      const value = Array.from({ length: 3 * MESSAGE_SHAPES }, (_, i) => record(i % (2 * MESSAGE_SHAPES), keys))
+    for (const keys of [0, 1, 7, 8, 9, 16, 17, SHAPE_KEYS, SHAPE_KEYS + 1]) {
+      // Two in a row have the same keys.
+      const value = Array.from({ length: 5 * MESSAGE_SHAPES }, (_, i) => record((i >> 1) % (2 * MESSAGE_SHAPES), keys))
       expect(arrived(value)).to.deep.equal(value)
       // As they were before.
       expect(Object.keys((arrived(value) as object[])[5] as object)).to.deep.equal(Object.keys(value[5] as object))
+    }
+  })
+
+  it('does not repeat the keys for each row of a wide table', () => {
+    for (const length of [10, 41, 200]) {
+      const row = Object.fromEntries(Array.from({ length }, (_, i) => [`column ${i}.`, i]))
+      const table = Array.from({ length: 100 }, () => ({ ...row, position: { x: 1, y: 2 } }))
+      expect(Buffer.from(sent(table)).toString('latin1').split('column 9.').length - 1).to.be.at.most(2)
+      expect(arrived(table)).to.deep.equal(table)
     }
   })
 
@@ -156,6 +167,17 @@ describe('the form of trees', () => {
       const value = [list, list.map(String), 'x'.repeat(length), new Set(list), new Map(list.map((i) => [i, i])), 1n << BigInt(4 * length - 1)] // prettier-ignore
       expect(isDeepStrictEqual(arrived(value), value), `length ${length}`).to.equal(true)
     }
+  })
+
+  it('carries lists of whole numbers with one other element at any place', () => {
+    for (const length of [1, 2, 3, 16, 17, 2048, 2049, 5000])
+      for (const other of [-0, 0.5, 2 ** 31, -(2 ** 31), -(2 ** 31) - 1, NaN, '1', null, undefined])
+        for (const at of [0, length >> 1, length - 1]) {
+          const list = Array.from({ length }, (_, i): unknown => (i === at ? other : i))
+          expect(isDeepStrictEqual(arrived([list, other]), [list, other]), `${other} at ${at} of ${length}`).to.equal(
+            true,
+          )
+        }
   })
 
   it('makes room as it goes', () => {
