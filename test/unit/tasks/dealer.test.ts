@@ -530,8 +530,6 @@ describe('the dealer of a pool', () => {
         [NaN],
         [undefined],
         [[1]],
-        [Object.assign([1], { at: 'noon' })],
-        [Array.from({ length: 20_000 }, (_, i) => i / 2)],
         [[bytes]],
         [bytes, 1],
         [bytes.buffer],
@@ -542,6 +540,19 @@ describe('the dealer of a pool', () => {
         expect(isDeepStrictEqual(only.oldest?.items, [values]), inspect(values)).to.equal(true)
         only.answer()
       }
+    })
+
+    it('keeps the lists of numbers of waiting calls as they were', () => {
+      const { task } = tasksOf(dealer)
+      const worker = taker(0)
+      const earlier = Array.from({ length: 10 }, (_, n) => n)
+      for (const n of earlier) void task(n)
+      const create = () => [[0.5], Object.assign([1], { at: 'noon' }), Array.from({ length: 20_000 }, (_, i) => i / 2)]
+      for (const list of create()) {
+        void task({ list })
+        list[0] = -1
+      }
+      expect(isDeepStrictEqual(worker.runAll(), [...earlier, ...create().map((list) => ({ list }))])).to.equal(true)
     })
 
     it('leaves uncopied arguments alone until their call is next', async () => {
