@@ -286,7 +286,8 @@ export function inflate(table: unknown): unknown {
     const object = objects[index] as object
     switch (node[0]) {
       case NodeKind.array:
-        for (let i = 1; i < node.length; i++) (object as unknown[]).push(value(node[i]))
+        // A list of numbers is complete already.
+        for (let i = 1 + (object as unknown[]).length; i < node.length; i++) (object as unknown[]).push(value(node[i]))
         break
       case NodeKind.sparseArray:
       case NodeKind.object:
@@ -314,6 +315,8 @@ function shell(node: Node): object {
   const [kind, first, second, third] = node
   switch (kind) {
     case NodeKind.array:
+      // `Array.from` stores the numbers in their quick form, whatever other arrays hold: see unboxed.ts.
+      return node.every(isNumber) ? Array.from(node.slice(1), (slot) => (typeof slot === 'number' ? slot : -0)) : []
     case NodeKind.string:
       return []
     case NodeKind.sparseArray: {
@@ -355,6 +358,10 @@ function shell(node: Node): object {
     default:
       throw new Error(`node of unknown shape ${String(kind)}`)
   }
+}
+
+function isNumber(slot: Slot): boolean {
+  return typeof slot === 'number' || (Array.isArray(slot) && slot[0] === MINUS_ZERO)
 }
 
 function textOf(units: Uint16Array): string {

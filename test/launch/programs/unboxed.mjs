@@ -55,6 +55,9 @@ const CASES = {
       for (const length of [2, 3, 50]) {
         check('received doubles', hasDoubles(await swap(doublesOf(length))))
         check('received integers', hasIntegers(await swap(integersOf(length))))
+        const [, doubles, integers] = await swap([new Error('rare'), [...doublesOf(length), -0], integersOf(length)])
+        check('doubles that came with an error', hasDoubles(doubles))
+        check('integers that came with an error', hasIntegers(integers))
       }
     // Only rank 0 has made such objects itself.
     const rowOf = () => Object.fromEntries(integersOf(40).map((i) => [`column ${i}`, i]))
