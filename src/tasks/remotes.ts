@@ -98,6 +98,11 @@ export function createRemotes(
   return Object.fromEntries(names.map((name) => [name, remoteOf(name)]))
 }
 
+/** Milliseconds. The program gets a warning if copies of arguments take so long in one turn of the event loop. */
+const BLOCKING_TIME = 2000
+/** Milliseconds. Quicker copies do not count, so small calls need no timer. */
+const QUICK_COPY = 0.1
+
 /** The calls of one task. */
 class CallSource implements Source {
   readonly task: string
@@ -111,6 +116,8 @@ class CallSource implements Source {
   /** Those that wait for a rank, and the next of them. */
   readonly #waiting = new Set<Work>()
   #order = this.#waiting.values()
+  /** Milliseconds that copies of arguments have taken in this turn of the event loop. It stays after a warning, so no second one comes. */
+  #copyTime = 0
 
   constructor(task: string, dealer: Dealer, defaults: Defaults) {
     this.task = task
@@ -177,7 +184,9 @@ class CallSource implements Source {
       if (timeout !== undefined)
         forgetTimeout = onTimeout(timeout, () => end('ERR_TIMEOUT', `timed out after ${timeout} ms`))
       if (signal !== undefined) forgetSignal = onAbort(signal, abort)
-      call.isUncopied = (copyArguments ?? this.#defaults.copyArguments) === false
+      const copies = copyArguments ?? this.#defaults.copyArguments
+      call.isUncopied = copies === false
+      const begun = performance.now()
       // The queue makes a copy itself, which lasts until a worker takes the call.
       const triesQueue = dealer.queue !== undefined && call.retries === 0
       if (!triesQueue) keepArguments(call, values, fail)
@@ -185,7 +194,23 @@ class CallSource implements Source {
       this.#waiting.add(call)
       dealer.offer(this)
       if (triesQueue && !call.wasQueued && !call.isOver) keepArguments(call, values, fail)
+      if (copies === undefined) this.#countCopy(performance.now() - begun)
     })
+  }
+
+  #countCopy(time: number): void {
+    if (time < QUICK_COPY) return
+    if (this.#copyTime === 0) setImmediate(() => this.#warnIfBlocked())
+    this.#copyTime += time
+  }
+
+  #warnIfBlocked(): void {
+    const seconds = (this.#copyTime / 1000).toFixed(1)
+    if (this.#copyTime < BLOCKING_TIME) this.#copyTime = 0
+    else
+      process.emitWarning(
+        `calls of the task ${this.task} have blocked the event loop for ${seconds} s, because the pool copied their arguments; next: if you leave arguments unchanged until their call has ended, give the pool copyArguments: false; copyArguments: true keeps the copies without this warning`,
+      )
   }
 }
 

@@ -578,6 +578,56 @@ describe('the dealer of a pool', () => {
       expect(order).to.deep.equal(Array.from({ length: 11 }, (_, n) => ({ n })))
     })
 
+    describe('whose copies take long', () => {
+      const warnings: string[] = []
+      const note = ({ message }: Error): void => void warnings.push(message)
+      let time = 0
+      /** A copy of it takes half a second. */
+      const slow = {
+        get n() {
+          return (time += 500)
+        },
+      }
+      /** Makes so many calls at once, and waits for the warnings. */
+      async function callAtOnce(count: number, call: () => unknown): Promise<void> {
+        for (let n = 0; n < count; n++) call()
+        await setImmediate()
+      }
+      beforeEach(() => {
+        warnings.length = 0
+        process.on('warning', note)
+        performance.now = () => time
+      })
+      afterEach(() => {
+        process.off('warning', note)
+        // Its prototype has the real one.
+        Reflect.deleteProperty(performance, 'now')
+      })
+
+      it('warns once if they block the event loop for 2 s', async () => {
+        const { task } = tasksOf(dealer)
+        for (const count of [3, 3]) await callAtOnce(count, () => task(slow))
+        expect(warnings).to.deep.equal([])
+        for (const count of [5, 6]) await callAtOnce(count, () => task(slow))
+        expect(warnings).to.have.length(1)
+        expect(warnings[0]).to.match(/the task task .* for 2\.5 s.* copyArguments: false/)
+      })
+
+      it('also warns if a worker takes each call at once', async () => {
+        const { task } = tasksOf(dealer)
+        const worker = taker(0)
+        await callAtOnce(5, () => [task(slow), worker.runAll()])
+        expect(warnings).to.have.length(1)
+      })
+
+      it('does not warn a program that has asked for the copies', async () => {
+        const [{ task }, { other }] = [tasksOf(dealer), tasksOf(dealer, { copyArguments: true })]
+        await callAtOnce(5, () => task.run([slow], { copyArguments: true }))
+        await callAtOnce(5, () => other(slow))
+        expect(warnings).to.deep.equal([])
+      })
+    })
+
     it('lets the event loop go on between uncopied arguments that take long to encode', async () => {
       const { task } = tasksOf(dealer, { copyArguments: false })
       const [near, far] = [taker(0), new FakeWorker(dealer, 'on another host')]
