@@ -61,7 +61,10 @@ async function measure(
       const { samples, failures: failed } = await inTurn(works, order, ranks, running)
       for (const [{ name }, all] of samples)
         for (const { work, size, value } of all) results.add(work.name, name, ranks, size, value)
-      failures.push(...failed.map(({ job, reason }) => `${job}: ${reason}`))
+      const lines = failed.map(({ job, reason }) => `${job}: ${reason}`)
+      failures.push(...lines)
+      // At once, too: the end may be an hour away, and a table only lacks a column.
+      for (const line of lines) progress(`FAILED   ${line}`)
       order = order.filter((contestant) => !failed.some((failure) => failure.contestant === contestant))
     }
     order = [...order.slice(1), ...order.slice(0, 1)]
