@@ -6,7 +6,7 @@ export const USAGE = `npm run bench -- [options]
 
   --short            fewer sizes, ranks and contestants, shorter: under two minutes on a quiet machine
   --smoke            every program once, figures worth nothing
-  --targets          only what zmpi must reach, beside those it is compared with: more than half an hour
+  --targets          only what zmpi must reach, beside those it is compared with: about an hour
   --only NAME,…      only these works or contestants (a work's name also by its beginning)
   --repeats N        jobs of each contestant, instead of 2 (of starts and whole programs 7, short: 3; --targets: twice as many)
   --sizes SIZE,…     only these: 8,64KiB,1MiB
