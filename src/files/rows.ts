@@ -165,38 +165,83 @@ export class CsvError extends Error {
   }
 }
 
-/**
- * Finds the values of the row that begins at `start`.
- * @param separators any of them separates two values
- * @param isLast whether the file ends with this text
- * @param row gets them
- * @returns the index after the row, or undefined if the row goes on after the text
- */
-function parseRow(text: string, start: number, separators: string, isLast: boolean, row: string[]): number | undefined {
-  const first = separators.charCodeAt(0)
-  const [second, third] = [separators.charCodeAt(1) || first, separators.charCodeAt(2) || first]
-  row.length = 0
-  for (let at = start; ; at++) {
-    const from = at
-    if (text.charCodeAt(at) === QUOTE) {
-      at = text.indexOf('"', from + 1)
-      while (at !== -1 && text.charCodeAt(at + 1) === QUOTE) at = text.indexOf('"', at + 2)
-      if (at === -1 && !isLast) return undefined
-      if (at === -1) throw new CsvError(WRONG_QUOTES, from)
-      row.push(text.slice(from + 1, at++).replaceAll('""', '"'))
-    } else {
-      for (; at < text.length; at++) {
-        const code = text.charCodeAt(at)
-        if (code === first || code === NEWLINE || code === RETURN || code === second || code === third) break
+/** Finds the values of the rows of one text, from its start to its end. */
+class RowParser {
+  /** The values of the latest row. */
+  readonly values: string[] = []
+  readonly #text: string
+  readonly #isLast: boolean
+  readonly #separator: Search
+  /** The other characters that end a value, and where the next of them is. Most rows have only one. */
+  readonly #rare: readonly Search[]
+  #rareEnd = -1
+
+  /**
+   * @param separators any of them separates two values
+   * @param isLast whether the file ends with this text
+   */
+  constructor(text: string, separators: string, isLast: boolean) {
+    this.#text = text
+    this.#isLast = isLast
+    this.#separator = new Search(text, separators.charAt(0))
+    this.#rare = Array.from(`${separators.slice(1)}\n\r`, (character) => new Search(text, character))
+  }
+
+  /** Parses the row that begins at `start`. Returns the index after it, or undefined if it goes on after the text. */
+  parse(start: number): number | undefined {
+    const text = this.#text
+    const { values } = this
+    for (let at = start, count = 0; ; at++) {
+      const from = at
+      if (at < text.length && text.charCodeAt(at) === QUOTE) {
+        const first = text.indexOf('"', from + 1)
+        at = first
+        while (at !== -1 && text.charCodeAt(at + 1) === QUOTE) at = text.indexOf('"', at + 2)
+        if (at === -1 && !this.#isLast) return undefined
+        if (at === -1) throw new CsvError(WRONG_QUOTES, from)
+        const value = text.slice(from + 1, at)
+        values[count++] = at === first ? value : value.replaceAll('""', '"')
+        if (this.#endOfValue(++at) !== at) throw new CsvError(WRONG_QUOTES, from)
+      } else {
+        at = this.#endOfValue(at)
+        values[count++] = text.slice(from, at)
       }
-      row.push(text.slice(from, at))
+      const code = at < text.length ? text.charCodeAt(at) : NEWLINE
+      if (code !== NEWLINE && code !== RETURN) continue
+      // V8 is slow to set a length, even to the same one.
+      if (values.length !== count) values.length = count
+      if (code === NEWLINE) return Math.min(at + 1, text.length)
+      if (text.charCodeAt(at + 1) !== NEWLINE) throw new CsvError(LONE_RETURN, at)
+      return at + 2
     }
-    const code = text.charCodeAt(at)
-    if (code === first || code === second || code === third) continue
-    if (code === NEWLINE || at >= text.length) return Math.min(at + 1, text.length)
-    if (code !== RETURN) throw new CsvError(WRONG_QUOTES, from)
-    if (text.charCodeAt(at + 1) !== NEWLINE) throw new CsvError(LONE_RETURN, at)
-    return at + 2
+  }
+
+  /** The index of the first separator or line end from `from` on, or the length of the text. */
+  #endOfValue(from: number): number {
+    if (this.#rareEnd < from) {
+      this.#rareEnd = this.#text.length
+      for (const search of this.#rare) this.#rareEnd = Math.min(this.#rareEnd, search.next(from))
+    }
+    return Math.min(this.#separator.next(from), this.#rareEnd)
+  }
+}
+
+/** Finds a character again and again, and reads the text only once. `indexOf` is much quicker than a loop over characters. */
+class Search {
+  readonly #text: string
+  readonly #character: string
+  #at = -1
+
+  constructor(text: string, character: string) {
+    this.#text = text
+    this.#character = character
+  }
+
+  /** The first index of the character from `from` on, or the length of the text. `from` must never decrease. */
+  next(from: number): number {
+    if (this.#at < from) this.#at = this.#text.indexOf(this.#character, from)
+    if (this.#at === -1) this.#at = this.#text.length
+    return this.#at
   }
 }
 
@@ -218,9 +263,10 @@ export function parseRows(
   list: Record<string, string>[],
 ): number {
   const template = Object.fromEntries(columns.map((name) => [name, '']))
-  const values: string[] = []
+  const parser = new RowParser(text, separators, isLast)
+  const { values } = parser
   for (let at = 0, next: number | undefined; at < text.length; at = next) {
-    next = parseRow(text, at, separators, isLast, values)
+    next = parser.parse(at)
     if (next === undefined) return at
     // Only a line without any character is no row.
     if (values.length === 1 && values[0] === '' && text.charCodeAt(at) !== QUOTE) continue
@@ -261,13 +307,13 @@ export function parseHeader(
   { header, columns, separator }: TableOptions,
 ): CsvHeader | undefined {
   const start = header === undefined ? text.search(/[^\r\n]|\r(?!\n)/) : 0
-  const names: string[] = []
-  const endBy = (separators: string) => parseRow(text, start, separators, isLast, names)
-  const first = start === -1 ? undefined : endBy(separator ?? SEPARATORS)
+  const first = start === -1 ? undefined : new RowParser(text, separator ?? SEPARATORS, isLast).parse(start)
   if (first === undefined) return undefined
   const separators = separator ?? separatorOf(text.slice(start, first), start)
-  const end = endBy(separators)
+  const parser = new RowParser(text, separators, isLast)
+  const end = parser.parse(start)
   if (end === undefined) return undefined
+  const names = parser.values
   if (columns !== undefined && header === undefined) return { columns, separators, lines: 0 }
   const twice = columns === undefined ? duplicateOf(names) : undefined
   if (twice !== undefined)
