@@ -393,6 +393,10 @@ const MODULES: Readonly<Record<string, readonly string[]>> = {
   'zmpi/pypar': ['send', 'receive', 'broadcast', 'rank', 'size'],
 }
 
+const THROW_AN_ERROR = "throw an Error instead of a plain value, to see the line: throw new Error('…')"
+/** Node begins so when it prints an object or an array that is no Error. */
+const PLAIN_OBJECT = /^(?:[\w$]+(?:\(\d+\))? |\[Object: null prototype\] )?(?:\{|\[(?: |\]|$))/
+
 /**
  * The next step after a mistake, and the words with which Node or zmpi tells the mistake. `$1` is a group of the pattern. Where a function
  * makes the text, the key names the mistake. If the function returns undefined, the next pattern counts.
@@ -464,8 +468,7 @@ const REMEDIES: Readonly<
     /MpiError.*: (rank \d+) exited .* while it ran the task (\w+)/,
   'memory may have run out: start fewer ranks; with { retries: 1 }, other ranks run what $1 did not finish':
     /MpiError.*: (rank \d+) was killed by SIGKILL while it ran the task (\w+)/,
-  "throw an Error instead of a plain value, to see the line: throw new Error('…')":
-    /use `node --trace-uncaught|^UnhandledPromiseRejection: /im,
+  [THROW_AN_ERROR]: /use `node --trace-uncaught|^UnhandledPromiseRejection: /im,
   'let every rank call $1(), or pass the communicator self as its last argument: then this rank has the whole file':
     /(?:^|\n)MpiError.*: (lines|rows|writeArray)\(\) .*: rank \d+ has (?:ended|exited with code 0)/,
   'let every rank call $1(): rank $2 has ended without it':
@@ -554,6 +557,7 @@ export function adviceAfterExit(
   if (isException && PLACE.test(lines[0] ?? '')) return `see ${withPath(lines[0] ?? '')}`
   const place = lines.map((line) => OWN_FRAME.exec(line)?.[1]).find((file) => file !== undefined)
   if (isException && place !== undefined) return `see ${withPath(place)}`
+  if (isException && PLAIN_OBJECT.test(lines[0] ?? '')) return THROW_AN_ERROR
   const [, origin] = /^\s+at .*[\\/]node_modules[\\/]((?:@[^\\/]+[\\/])?[^\\/]+)/m.exec(text) ?? []
   if (isException)
     return origin === undefined
