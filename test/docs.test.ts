@@ -1,10 +1,11 @@
 /**
  * Runs the examples of README.md and docs/: each block that begins with ```ts run N, as it stands, under `zmpirun -n N`.
  * An ```output block right after it says what the ranks print, in whatever order their lines mix.
+ * It also follows each link to a file or a heading of the project.
  */
 import { execFile } from 'node:child_process'
-import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
-import { join } from 'node:path'
+import { existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { dirname, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
 import { expect } from 'chai'
@@ -32,6 +33,30 @@ function sortedLines(text: string): string[] {
   return text.trimEnd().split('\n').toSorted()
 }
 
+function withoutCode(path: string): string {
+  return readFileSync(path, 'utf8').replaceAll(/^ *```.*?^ *```/gms, '')
+}
+
+/** GitHub names the headings of a page so. */
+function anchorsOf(path: string): string[] {
+  return Array.from(withoutCode(path).matchAll(/^#+ (.*)/gm), ([, heading = '']) =>
+    heading
+      .toLowerCase()
+      .replaceAll(/[^\p{L}\d _-]/gu, '')
+      .replaceAll(' ', '-'),
+  )
+}
+
+function deadLinksOf(document: string): string[] {
+  const path = join(ROOT, document)
+  const links = Array.from(withoutCode(path).matchAll(/\]\(([^):]+)\)/g), ([, link = '']) => link)
+  return links.filter((link) => {
+    const [file = '', anchor] = link.split('#')
+    const target = file === '' ? path : join(dirname(path), file)
+    return !existsSync(target) || (anchor !== undefined && !anchorsOf(target).includes(anchor))
+  })
+}
+
 describe('the documentation', () => {
   // Inside the project, so that the examples find 'zmpi' as its users do.
   const parent = join(ROOT, 'dist', 'documentation')
@@ -43,7 +68,21 @@ describe('the documentation', () => {
   after(() => rmSync(directory, { recursive: true }))
 
   const documents = ['README.md', ...readdirSync(join(ROOT, 'docs')).map((name) => `docs/${name}`)]
-  for (const document of documents.filter((name) => name.endsWith('.md'))) {
+  const pages = documents.filter((name) => name.endsWith('.md'))
+
+  it('links only to files and headings that exist', () => {
+    const others = [
+      'CHANGELOG.md',
+      'CONTRIBUTING.md',
+      'SECURITY.md',
+      'examples/README.md',
+      'examples/clusters/README.md',
+    ]
+    const dead = [...pages, ...others].flatMap((page) => deadLinksOf(page).map((link) => `${page}: ${link}`))
+    expect(dead).to.deep.equal([])
+  })
+
+  for (const document of pages) {
     for (const { line, ranks, program, output } of examplesOf(readFileSync(join(ROOT, document), 'utf8'))) {
       it(`${document}:${line} runs on ${ranks} ranks${output === undefined ? '' : ' and prints what it says'}${document === 'README.md' ? '' : ' @more'}`, async () => {
         const path = join(directory, `${document.replaceAll(/\W/g, '-')}-${line}.ts`)
