@@ -172,9 +172,10 @@ class RowParser {
   readonly #text: string
   readonly #isLast: boolean
   readonly #separator: Search
-  /** The other characters that end a value, and where the next of them is. Most rows have only one. */
-  readonly #rare: readonly Search[]
-  #rareEnd = -1
+  /** Line ends, and further separators. */
+  readonly #otherEnds: readonly Search[]
+  /** It is kept, because it usually stays the same for a whole row. */
+  #nextOtherEnd = -1
 
   /**
    * @param separators any of them separates two values
@@ -184,7 +185,7 @@ class RowParser {
     this.#text = text
     this.#isLast = isLast
     this.#separator = new Search(text, separators.charAt(0))
-    this.#rare = Array.from(`${separators.slice(1)}\n\r`, (character) => new Search(text, character))
+    this.#otherEnds = Array.from(`${separators.slice(1)}\n\r`, (character) => new Search(text, character))
   }
 
   /** Parses the row that begins at `start`. Returns the index after it, or undefined if it goes on after the text. */
@@ -218,11 +219,11 @@ class RowParser {
 
   /** The index of the first separator or line end from `from` on, or the length of the text. */
   #endOfValue(from: number): number {
-    if (this.#rareEnd < from) {
-      this.#rareEnd = this.#text.length
-      for (const search of this.#rare) this.#rareEnd = Math.min(this.#rareEnd, search.next(from))
+    if (this.#nextOtherEnd < from) {
+      this.#nextOtherEnd = this.#text.length
+      for (const search of this.#otherEnds) this.#nextOtherEnd = Math.min(this.#nextOtherEnd, search.next(from))
     }
-    return Math.min(this.#separator.next(from), this.#rareEnd)
+    return Math.min(this.#separator.next(from), this.#nextOtherEnd)
   }
 }
 
