@@ -134,6 +134,7 @@ describe('rows of a table', () => {
     ['text after a quote', 'a\n\n1\n"2" 3\n4', {}, /^FILE, line 4: .*quote/],
     ['an open quote', 'a\n"1\n2\n3\n', {}, /^FILE, line 2: .*quote/],
     ['an open quote in the header', 'a,"b\n1,2\n', {}, /^FILE, line 1: .*quote/],
+    ['text after a quote in the header', '"a"b,c\n1,2', {}, /^FILE, line 1: .*quote/],
     ['a separator that is not clear', 'a,b;c\n1,2', {}, /^FILE, line 1: .*separator/],
     ['a name that occurs twice', 'a,b,a\n1,2,3', {}, /"a" occurs twice.*columns/],
     ['an empty file', '\n\n', {}, /is empty.*columns/],
@@ -164,6 +165,17 @@ describe('rows of a table', () => {
     expect(String(wrong?.reason)).to.match(/line 52: the row has 3 values, .* 2 columns.*header.*separator/)
     expect((await table('title\na,b\n')).errors.join()).to.match(/line 2: the row has 2 values, .* 1 columns/)
   })
+
+  it('that are too short get no values of the row before', async () => {
+    const { found, errors } = await table('a,b\n1,2\n3\n')
+    expect(found).to.deep.equal([{ a: '1', b: '2' }])
+    expect(errors.join()).to.match(/line 3: the row has 1 values, .* 2 columns/)
+  })
+
+  for (const separator of [',', ';', '\t'])
+    it(`of a single column reject ${JSON.stringify(separator)} outside quotes`, async () => {
+      expect((await table(`a\n1\n2${separator}3\n`)).errors.join()).to.match(/line 3: the row has 2 values/)
+    })
 
   it('have the letters of their encoding, or an error that names the line', async () => {
     expect(await valuesOf(Buffer.from('a\nm\xe4r \x80', 'latin1'), { encoding: 'latin1' })).to.deep.equal([['mär €']])
