@@ -1,0 +1,285 @@
+/** How calls and maps end if they get no result, and what they leave behind. */
+import { getEventListeners } from 'node:events'
+import { mock } from 'node:test'
+import { setImmediate } from 'node:timers/promises'
+import { expect } from 'chai'
+import { MpiError } from '../../../src/errors.ts'
+import { CallQueue } from '../../../src/tasks/call-queue.ts'
+import { Dealer } from '../../../src/tasks/dealer.ts'
+import { describeThrown } from '../../../src/tasks/thrown.ts'
+import { FakeRooms } from './fake-rooms.ts'
+import { codeOf, FakeWorker, Taker, TASKS, tasksOf } from './fake-workers.ts'
+
+/** The test fails at once if the promise is pending, and does not wait for mocha's limit. */
+const outcomeOf = (promise: Promise<unknown>): Promise<unknown> => Promise.race([promise, setImmediate('pending')])
+
+async function pass(milliseconds: number): Promise<void> {
+  mock.timers.tick(milliseconds)
+  await setImmediate()
+}
+
+describe('the calls and maps of a pool', () => {
+  let alive: NodeJS.Timeout
+  let dealer: Dealer
+  let task: ReturnType<typeof tasksOf>['task']
+
+  beforeEach(() => {
+    alive = setInterval(() => {}, 60_000).unref()
+    dealer = new Dealer([], alive)
+    task = tasksOf(dealer).task
+    mock.timers.enable({ apis: ['setTimeout', 'setInterval'] })
+  })
+  afterEach(() => {
+    mock.timers.reset()
+    clearInterval(alive)
+  })
+
+  const addTaker = (): Taker => {
+    const rooms = new FakeRooms()
+    dealer.queue = new CallQueue(rooms, TASKS)
+    return new Taker(dealer, rooms, 0)
+  }
+
+  describe('that is closed', () => {
+    const closed = new MpiError('ERR_ABORTED', 'the pool was closed')
+
+    it('reject whether they run, wait or come later', async () => {
+      const worker = new FakeWorker(dealer, 'rank 0')
+      const earlier = [task(1), task(2), task.map([3])]
+      dealer.refuse(closed, true)
+      const errors = [...earlier, task(4), task.map([5])].map((result) => result.catch(codeOf))
+      expect(await outcomeOf(Promise.all(errors))).to.deep.equal(Array(5).fill('ERR_ABORTED'))
+      worker.answer()
+      expect([worker.oldest, dealer.isNeeded]).to.deep.equal([undefined, false])
+      expect(dealer.state).to.deep.equal({ ready: 1, running: 0, waiting: 0, done: 0, failed: 3 })
+    })
+
+    it('are finished first if the program asks for that', async () => {
+      const worker = new FakeWorker(dealer, 'rank 0')
+      const earlier = Promise.all([task(1), task.map([2])])
+      dealer.refuse(closed, false)
+      const finished = dealer.until(() => !dealer.isNeeded).then(() => 'finished')
+      expect(await outcomeOf(task(3).catch(codeOf))).to.equal('ERR_ABORTED')
+      worker.answer()
+      expect(await outcomeOf(finished)).to.equal('pending')
+      worker.answer()
+      expect([await outcomeOf(finished), await earlier]).to.deep.equal(['finished', [1, [2]]])
+    })
+
+    it('let it finish when the last of them is given up', async () => {
+      const call = task.run([1], { timeout: 100 }).catch(codeOf)
+      const finished = dealer.until(() => !dealer.isNeeded).then(() => 'finished')
+      await pass(100)
+      expect([await call, await outcomeOf(finished)]).to.deep.equal(['ERR_TIMEOUT', 'finished'])
+    })
+  })
+
+  it('keep the program alive only while it waits for them', async () => {
+    const worker = new FakeWorker(dealer, 'rank 0')
+    void task(1)
+    expect(alive.hasRef(), 'during a call').to.equal(true)
+    worker.answer()
+    expect(alive.hasRef(), 'after the call').to.equal(false)
+    const results = task.completed([1, 2], { chunkSize: 1 })
+    for (const value of [1, 2]) {
+      const next = results.next()
+      await setImmediate()
+      expect(alive.hasRef(), 'while the loop waits').to.equal(true)
+      worker.answer()
+      expect((await next).value).to.include({ value })
+      expect(alive.hasRef(), 'while the loop does something else').to.equal(false)
+    }
+  })
+
+  describe('with a signal', () => {
+    it('never start if it is aborted already, and reject with its reason as the cause', async () => {
+      const worker = new FakeWorker(dealer, 'rank 0')
+      const signal = AbortSignal.abort('the client has left')
+      const results = [task.run([1], { signal }), task.map([2], { signal })]
+      const errors = results.map((result) => outcomeOf(result.catch((error: unknown) => error)))
+      for (const error of await Promise.all(errors))
+        expect(error).to.include({ name: 'AbortError', code: 'ERR_ABORTED', cause: 'the client has left' })
+      expect([worker.oldest, getEventListeners(signal, 'abort')]).to.deep.equal([undefined, []])
+    })
+
+    it('leave no listener there if they fail', async () => {
+      const { signal } = new AbortController()
+      const call = task.run([1], { signal, timeout: 100 }).catch(codeOf)
+      await pass(100)
+      expect([await call, getEventListeners(signal, 'abort')]).to.deep.equal(['ERR_TIMEOUT', []])
+    })
+
+    it('cost the worker that still runs an item 250 ms after the abort', async () => {
+      const worker = new FakeWorker(dealer, 'rank 0')
+      const controller = new AbortController()
+      const map = task.map([1], { signal: controller.signal }).catch(codeOf)
+      controller.abort()
+      await pass(250)
+      expect([await map, worker.isEnded]).to.deep.equal(['ERR_ABORTED', true])
+    })
+  })
+
+  describe('with a timeout', () => {
+    it('give each item of a map that time, from its own start', async () => {
+      const worker = new FakeWorker(dealer, 'rank 0')
+      void task(0)
+      const map = task.map([1, 2], { chunkSize: 2, timeout: 100 }).catch(String)
+      await pass(1000)
+      worker.answer()
+      await pass(100)
+      worker.reply({ results: [1], isLast: false })
+      await pass(100)
+      expect(await outcomeOf(map)).to.equal('pending')
+      await pass(10)
+      expect(await outcomeOf(map)).to.equal('MpiError: an item of task.map timed out after 100 ms on rank 0')
+      expect(dealer.state).to.include({ running: 0, done: 2, failed: 1 })
+      await pass(250)
+      expect(worker.isEnded).to.equal(true)
+    })
+
+    it('end a map whose first item takes too long', async () => {
+      void new FakeWorker(dealer, 'rank 0')
+      const map = task.map([1], { timeout: 100 }).catch(codeOf)
+      await pass(110)
+      expect(await outcomeOf(map)).to.equal('ERR_TIMEOUT')
+    })
+
+    it('accept a result that has arrived while the program was busy', async () => {
+      const worker = new FakeWorker(dealer, 'rank 0')
+      const map = task.map([1, 2], { chunkSize: 1, timeout: 100 }).catch(codeOf)
+      // Node runs the timers before it reads from the sockets.
+      mock.timers.tick(1000)
+      worker.answer()
+      await setImmediate()
+      worker.answer()
+      expect(await map).to.deep.equal([1, 2])
+    })
+  })
+
+  describe('whose worker has died', () => {
+    it('wait for another worker if they have retries, and count for the limit of the queue', async () => {
+      const limited = tasksOf(dealer, { retries: 1, queueLimit: 1 }).task
+      const workers = [new FakeWorker(dealer, 'rank 0'), new FakeWorker(dealer, 'rank 1')]
+      const results = Promise.all([limited(1), limited.map([2, 3], { chunkSize: 2 })])
+      for (const worker of workers) dealer.died(worker, 'was killed')
+      expect(dealer.state).to.include({ running: 0, waiting: 3, failed: 0 })
+      expect(await outcomeOf(limited(4).catch(codeOf))).to.equal('ERR_BUSY')
+      const next = new FakeWorker(dealer, 'rank 0')
+      while (next.oldest !== undefined) next.answer()
+      expect(await results).to.deep.equal([1, [2, 3]])
+    })
+
+    it('go to a free worker at once, without the items that are done', async () => {
+      const [free, dying] = [new FakeWorker(dealer, 'free'), new FakeWorker(dealer, 'dying')]
+      const map = task.map([1, 2, 3], { chunkSize: 3, retries: 1 })
+      dying.reply({ results: [1], isLast: false })
+      dealer.died(dying, 'was killed')
+      expect(free.oldest?.items).to.deep.equal([2, 3])
+      free.answer()
+      expect(await map).to.deep.equal([1, 2, 3])
+    })
+
+    it('do not run again if they are given up meanwhile', async () => {
+      const workers = [new FakeWorker(dealer, 'rank 0'), new FakeWorker(dealer, 'rank 1')]
+      const controller = new AbortController()
+      const options = { signal: controller.signal, retries: 1 }
+      const results = Promise.allSettled([task.run([1], options), task.map([2], options)])
+      for (const worker of workers) dealer.died(worker, 'was killed')
+      controller.abort()
+      await results
+      expect(new FakeWorker(dealer, 'rank 0').oldest).to.equal(undefined)
+      expect(dealer.state).to.include({ running: 0, waiting: 0, failed: 2 })
+    })
+
+    it('reject with the uncaught error as the cause', async () => {
+      const worker = new FakeWorker(dealer, 'rank 0')
+      const call = task(1).catch((error: unknown) => error)
+      const cause = new Error('the database is gone')
+      dealer.died(worker, 'exited with status 1', { uncaught: Promise.resolve({ cause }) })
+      expect(await outcomeOf(call)).to.include({ code: 'ERR_RANK_FAILED', cause })
+    })
+
+    it('ignore what it has sent before its end', async () => {
+      const worker = new FakeWorker(dealer, 'rank 0')
+      const call = task(1).catch(codeOf)
+      dealer.died(worker, 'was killed')
+      worker.awaits()
+      worker.answer()
+      expect(await call).to.equal('ERR_RANK_FAILED')
+      expect(dealer.state).to.deep.equal({ ready: 0, running: 0, waiting: 0, done: 0, failed: 1 })
+    })
+  })
+
+  it('do not run a task again that has thrown, also with retries', async () => {
+    const worker = new FakeWorker(dealer, 'rank 0')
+    const call = task.run([1], { retries: 1 }).catch(String)
+    worker.reply({ thrown: describeThrown(new RangeError('too large'), 0, 'task') })
+    expect([await call, worker.oldest]).to.deep.equal(['RangeError: too large', undefined])
+    expect(dealer.state).to.include({ running: 0, waiting: 0, failed: 1 })
+  })
+
+  for (const [where, addWorker] of [
+    ['wait', (): void => {}],
+    ['go into the queue', addTaker],
+  ] as const)
+    it(`reject arguments that no message can carry when they ${where}`, async () => {
+      addWorker()
+      const call = task({ cache: new WeakMap() }).catch(String)
+      expect(await outcomeOf(call)).to.match(/^TypeError: task: arguments\[0\]\.cache /)
+      expect(dealer.state).to.include({ running: 0, waiting: 0, failed: 1 })
+    })
+
+  describe('in a loop', () => {
+    let [taken, isEnded] = [0, false]
+    function* endless(): Generator<number> {
+      try {
+        for (taken = 0, isEnded = false; ;) yield taken++
+      } finally {
+        isEnded = true
+      }
+    }
+
+    it('take only a few items more than a slow loop has read', async () => {
+      const worker = new FakeWorker(dealer, 'rank 0')
+      const results = task.completed(endless(), { chunkSize: 1 })
+      for (let index = 0; index < 100; index++) {
+        const next = results.next()
+        if ((await outcomeOf(next)) === 'pending') worker.answer()
+        expect(await next).to.deep.equal({ done: false, value: { index, value: index } })
+        // The worker does all that it gets while the loop is away.
+        for (let piece = 0; piece < 10 && worker.oldest !== undefined; piece++) worker.answer()
+        expect(taken - index).to.be.at.most(4)
+      }
+    })
+
+    it('end with the loop, but cost no worker and no item of another map', async () => {
+      const workers = [new FakeWorker(dealer, 'rank 0'), new FakeWorker(dealer, 'rank 1')]
+      const [first, second] = workers as [FakeWorker, FakeWorker]
+      const other = task.map(['a', 'b'], { chunkSize: 2 })
+      const results = task.completed(endless(), { chunkSize: 3 })
+      const next = results.next()
+      first.reply({ results: [0], isLast: false })
+      await next
+      await results.return?.()
+      await pass(1000)
+      expect([isEnded, first.isLeaving, second.isLeaving]).to.deep.equal([true, true, false])
+      first.reply({ results: [1] })
+      second.answer()
+      expect(await other).to.deep.equal(['a', 'b'])
+      for (const worker of workers) expect(worker).to.include({ oldest: undefined, isEnded: false })
+      expect(dealer.isNeeded).to.equal(false)
+    })
+  })
+
+  it('end a map with the error of its generator, and one without items at once', async () => {
+    const worker = new FakeWorker(dealer, 'rank 0')
+    function* failing(): Generator<number> {
+      yield 1
+      throw new Error('no further item')
+    }
+    const map = task.map(failing()).catch(String)
+    worker.answer()
+    expect(await outcomeOf(map)).to.equal('Error: no further item')
+    expect(await outcomeOf(task.map([]))).to.deep.equal([])
+  })
+})
