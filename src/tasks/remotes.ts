@@ -246,6 +246,8 @@ interface ItemSource {
 
 /** Bytes that travel together. */
 const MOST_BYTES = 1024 * 1024
+/** Milliseconds. A reader that needs longer for the results of one message gains nothing from larger messages. */
+const READ_TIME = 25
 
 /** A map. It begins at once. */
 class MapItems implements Source {
@@ -279,6 +281,8 @@ class MapItems implements Source {
   /** Items whose results the reader has got, and has done with. */
   #returned = 0
   #read = 0
+  /** The reader is slow if it comes back for further results after this time. */
+  #dueTime = Infinity
 
   /** @param isBounded the reader may be slower than the workers */
   constructor(task: string, source: ItemSource, options: MapOptions, dealer: Dealer, isBounded: boolean) {
@@ -400,13 +404,16 @@ class MapItems implements Source {
     this.#dealer.setAway(this.fail, false)
     this.#read = this.#returned
     const unread = this.#done - this.#read
-    if (unread > this.#window / 2) this.#window = Math.max(this.#leastWindow, this.#window / 2)
+    // No results come in while a reader computes, so only the clock shows that such a reader is slow.
+    const isSlow = unread > this.#window / 2 || performance.now() > this.#dueTime
+    if (isSlow) this.#window = Math.max(this.#leastWindow, this.#window / 2)
     else if (unread === 0 && this.#isHeld) this.#window *= 2
     this.#isHeld = false
     if (!this.isOver) this.#dealer.offer(this)
     if (this.#parts.length === 0 && !this.isOver) await new Promise<void>((resolve) => (this.#wake = resolve))
     if (this.#parts.length === 0 && this.#failure !== undefined) throw this.#failure.error
     this.#returned = this.#done
+    this.#dueTime = performance.now() + READ_TIME * this.#parts.length
     this.#dealer.setAway(this.fail, !this.isOver)
     return this.#parts.length === 0 ? undefined : this.#parts.splice(0)
   }

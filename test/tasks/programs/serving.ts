@@ -437,6 +437,20 @@ const rules: Record<string, () => Promise<void>> = {
       if (++read === 100) break
     }
   },
+
+  async 'does not run ahead of a loop that computes'() {
+    await using pool = await start({ ranks: 1 })
+    let taken = 0
+    const endless = (function* () {
+      for (;;) yield taken++
+    })()
+    let read = 0
+    for await (const _ of pool.tasks.same.completed(endless)) {
+      for (const end = performance.now() + 1; performance.now() < end;);
+      ok(taken - read < 300, `${taken} taken, ${read} read`)
+      if (++read === 1500) break
+    }
+  },
 }
 
 const wanted = process.argv[2] ?? ''
