@@ -33,6 +33,24 @@ async function begun(task: Pool['tasks']['spin' | 'hang']): Promise<() => Promis
   }
 }
 
+/** Reads results of an endless map in a loop with this body. The map must stay less than `mostAhead` items ahead of the loop. */
+async function checkLead(
+  { results, mostAhead }: { readonly results: number; readonly mostAhead: number },
+  body: () => Promise<void> | void,
+): Promise<void> {
+  await using pool = await start({ ranks: 1 })
+  let taken = 0
+  const endless = (function* () {
+    for (;;) yield taken++
+  })()
+  let read = 0
+  for await (const _ of pool.tasks.same.completed(endless)) {
+    await body()
+    ok(taken - read < mostAhead, `${taken} taken, ${read} read`)
+    if (++read === results) break
+  }
+}
+
 const rules: Record<string, () => Promise<void>> = {
   async 'gives up what takes too long'() {
     await using pool = await start({ ranks: 2 })
@@ -424,33 +442,12 @@ const rules: Record<string, () => Promise<void>> = {
     await Promise.all([lost, closed])
   },
 
-  async 'does not run ahead of a slow loop'() {
-    await using pool = await start({ ranks: 1 })
-    let taken = 0
-    const endless = (function* () {
-      for (;;) yield taken++
-    })()
-    let read = 0
-    for await (const _ of pool.tasks.same.completed(endless)) {
-      await pause(2)
-      ok(taken - read < 50, `${taken} taken, ${read} read`)
-      if (++read === 100) break
-    }
-  },
+  'does not run ahead of a slow loop': () => checkLead({ results: 100, mostAhead: 50 }, () => pause(2)),
 
-  async 'does not run ahead of a loop that computes'() {
-    await using pool = await start({ ranks: 1 })
-    let taken = 0
-    const endless = (function* () {
-      for (;;) yield taken++
-    })()
-    let read = 0
-    for await (const _ of pool.tasks.same.completed(endless)) {
+  'does not run ahead of a loop that computes': () =>
+    checkLead({ results: 1500, mostAhead: 300 }, () => {
       for (const end = performance.now() + 1; performance.now() < end;);
-      ok(taken - read < 300, `${taken} taken, ${read} read`)
-      if (++read === 1500) break
-    }
-  },
+    }),
 }
 
 const wanted = process.argv[2] ?? ''
