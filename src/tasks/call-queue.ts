@@ -25,9 +25,9 @@ const FACTS = (STATES + SLOTS) / 2
 const [ROUND, ID, TASK, ROOM, FACT_COUNT] = [0, 1, 2, 3, 4]
 /** For each slot the bytes for arguments that need no room. */
 const VALUES = 8 * (FACTS + FACT_COUNT * SLOTS)
-/** For each rank a word with three bits: the pool lets it take calls; it is taking one now; see `leavePlace`. */
+/** For each rank a word with three bits and a count: it may take calls; it is taking one; it has left a place; its returned permits. */
 const GATES = (VALUES + SLOTS * LARGE) / 4
-const [ADMITTED, TAKING, VACANT] = [1, 2, 4]
+const [ADMITTED, TAKING, VACANT, RETURNED] = [1, 2, 4, 8]
 
 /** The state of a slot whose arguments this rank reads. When it has done so, the state is one less. */
 const takenBy = (rank: number): number => -2 * rank - 1
@@ -83,7 +83,7 @@ export class CallQueue {
 
   /** Calls wait for which no rank has a permit. Then a rank that finishes a call goes on with the next one. */
   set hasSurplus(isSet: boolean) {
-    this.#words[SURPLUS] = isSet ? 1 : 0
+    if (this.#words[SURPLUS] !== Number(isSet)) Atomics.store(this.#words, SURPLUS, Number(isSet))
   }
 
   countOf(source: Source): number {
@@ -164,9 +164,19 @@ export class CallQueue {
     return (Atomics.and(this.#words, GATES + rank, ~ADMITTED) & TAKING) === 0
   }
 
-  /** Whether the rank has left a place since the last call of this method. */
+  /** Whether the rank has left a place since its latest permit. False while it has returned permits that it may still take back. */
   takeVacancy(rank: number): boolean {
-    return (Atomics.and(this.#words, GATES + rank, ~VACANT) & VACANT) !== 0
+    return Atomics.compareExchange(this.#words, GATES + rank, ADMITTED | VACANT, ADMITTED) === (ADMITTED | VACANT)
+  }
+
+  forgetVacancy(rank: number): void {
+    Atomics.and(this.#words, GATES + rank, ~VACANT)
+  }
+
+  /** The permits that the rank has returned since the last call of this method. */
+  takeReturned(rank: number): number {
+    if (Atomics.load(this.#words, GATES + rank) < RETURNED) return 0
+    return Math.floor(Atomics.and(this.#words, GATES + rank, RETURNED - 1) / RETURNED)
   }
 
   /** The rank has died. Frees the slot that it was reading. */
@@ -217,14 +227,35 @@ export interface TakenCall {
   readonly values: unknown
 }
 
-/** Whether a rank that has finished a call shall go on with the next one. */
-export function hasSurplus({ table }: Rooms): boolean {
-  return table.words[SURPLUS] === 1
+/**
+ * A rank has a free place. If a call needs it, the rank keeps the place and its permits, and the result is true. Else it leaves the place
+ * and returns the permits. It notes both in the table, because a pool reads no message while its program computes.
+ *
+ * The rank writes that note and then looks for a call. The pool adds a call and then looks for a note. So one of them sees the other.
+ */
+export function keepPlace({ table: { words } }: Rooms, rank: number, permits = 0): boolean {
+  for (;;) {
+    const before = Atomics.load(words, GATES + rank)
+    const isAdmitted = (before & ADMITTED) !== 0
+    if (isAdmitted && hasCallFor(words, permits)) return true
+    const noted = (before | VACANT) + permits * RETURNED
+    if (Atomics.compareExchange(words, GATES + rank, before, noted) !== before) continue
+    const isNeeded = isAdmitted && hasCallFor(words, permits)
+    // If the pool has read the note meanwhile, it finds a rank for the call.
+    return isNeeded && Atomics.compareExchange(words, GATES + rank, noted, before) === noted
+  }
 }
 
-/** A rank has a free place, and will tell so in a message. A pool whose program makes many calls at once reads that only afterwards. */
-export function leavePlace({ table }: Rooms, rank: number): void {
-  Atomics.or(table.words, GATES + rank, VACANT)
+/** Without a permit, a rank leaves a call to the rank that has a permit for it. */
+function hasCallFor(words: Int32Array, permits: number): boolean {
+  if (permits === 0) return Atomics.load(words, SURPLUS) === 1
+  for (let slot = Atomics.load(words, USED); slot-- > 0;) if (Atomics.load(words, STATES + slot) > 0) return true
+  return false
+}
+
+/** A rank has permits, but no free place for them. */
+export function returnPermits({ table }: Rooms, rank: number, permits: number): void {
+  Atomics.add(table.words, GATES + rank, permits * RETURNED)
 }
 
 /** A rank takes the next call. Returns undefined if none waits, or if the pool has excluded this rank. */

@@ -198,6 +198,7 @@ export class Dealer {
     this.#isDealing = true
     const takers = this.#takers
     if (takers !== undefined) this.#fill(takers)
+    takers?.collect()
     for (let state = this.#choose(); state !== undefined && this.#occupy(state);) state = this.#choose()
     if (takers !== undefined) {
       const hasMaps = this.#hasMaps
@@ -405,7 +406,7 @@ export class Dealer {
     work.reject(error)
   }
 
-  ready(worker: Worker, { awaiting, unused, isFull }: Readiness): void {
+  ready(worker: Worker, { awaiting, isFull }: Readiness): void {
     const state = this.#heard(worker)
     if (state === undefined) return
     this.#takers?.sweep()
@@ -413,7 +414,6 @@ export class Dealer {
       const work = state.works.get(id)
       if (work !== undefined) state.endStart(work)
     }
-    state.permits -= unused
     state.isClosing ||= isFull
     this.#judge(state)
     this.#deal()

@@ -52,6 +52,11 @@ export class Takers {
     this.queue.sweep(this.#onTaken)
   }
 
+  /** Counts the permits that workers have returned. The dealer does so after it has added calls, and before it gives permits. */
+  collect(): void {
+    for (const [rank, state] of this.#states) state.permits -= this.queue.takeReturned(rank)
+  }
+
   /** Afterwards the call has a worker, or will never have one. */
   withdraw(call: Work): void {
     this.queue.remove(call)
@@ -88,7 +93,7 @@ export class Takers {
 
   /** The worker gets a work or a permit, perhaps for the place that it has left last. */
   forgetVacancy({ worker: { taker } }: WorkerState): void {
-    if (taker !== undefined) this.queue.takeVacancy(taker)
+    if (taker !== undefined) this.queue.forgetVacancy(taker)
   }
 
   /**
@@ -128,6 +133,8 @@ export class Takers {
 
   /** A worker that has a free place, of which a message will tell. */
   #withVacancy(): WorkerState | undefined {
+    // This comes first, so that a worker that leaves its place after the search goes on by itself.
+    this.queue.hasSurplus = true
     for (const [rank, state] of this.#states) if (state.takesPermits && this.queue.takeVacancy(rank)) return state
     return undefined
   }

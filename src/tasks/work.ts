@@ -30,8 +30,6 @@ export interface Reply {
 export interface Readiness {
   /** The pieces whose tasks have returned a promise since it last said so. */
   readonly awaiting: readonly number[]
-  /** Permits for which it has found no call. */
-  readonly unused: number
   /** As in `Reply`. */
   readonly isFull: boolean
 }
@@ -92,7 +90,7 @@ export class WorkerState {
   readonly starting = new Set<Work>()
   /** The work that was sent to it, while that is starting. */
   sent: Work | undefined
-  /** Calls that it may take from the queue. Below 0: it has taken so many whose permits are in replies that were not read. */
+  /** Calls that it may take from the queue. Below 0: it has used or returned so many whose permits are in replies that were not read. */
   permits = 0
   isClosing = false
   /** Questions since the latest sign of life. */

@@ -9,7 +9,7 @@ import { allowFailure, MpiError, version, world } from '../index.ts'
 import { LARGE, type Enclosure } from '../protocol/control.ts'
 import { loadNative } from '../transport/native.ts'
 import { closeFile, createFile } from '../transport/shared-memory/memory-file.ts'
-import { hasSurplus, leavePlace, takeCall } from './call-queue.ts'
+import { keepPlace, returnPermits, takeCall } from './call-queue.ts'
 import { Topic, PoolConnection, socketPath, writeTo } from './pool-connection.ts'
 import type { Exchange, PoolRequest, WriteBytes } from './pool-connection.ts'
 import { shareWithPool } from './pool-state.ts'
@@ -75,8 +75,7 @@ const clientAt = (id: number, isQueued: boolean): Client => ({
     const { results, time, thrown, isLast } = reply
     stream.listen(true)
     isClosing ||= reply.isFull === true
-    const takesNext = isQueued && !isClosing && hasSurplus(queue as RoomFile)
-    if (isQueued && !takesNext) leavePlace(queue as RoomFile, rank)
+    const takesNext = isQueued && !isClosing && keepPlace(queue as RoomFile, rank)
     if (isLast && !takesNext) connection.expect(POLL_TIME)
     if (!isLast) connection.send(Topic.reply, id, 0, reply)
     else if (results.length !== 1 || thrown !== undefined || reply.isFull === true)
@@ -91,16 +90,17 @@ const clientAt = (id: number, isQueued: boolean): Client => ({
   },
 })
 
-/** The next `Readiness` tells the pool of these pieces and permits. */
+/** The next `Readiness` tells the pool of these pieces. */
 const awaiting = new Set<number>()
-let unused = 0
+/** This rank has returned permits. An idle pool notices that only when a message wakes it. */
+let hasReturned = false
 /** Places that this rank has kept for the next calls of the queue. */
 let kept = 0
 let isGoingOn = false
 
 /** While all places are taken, the pool need not know that this rank is ready. */
 function hasNews(): boolean {
-  return unused > 0 || (awaiting.size > 0 && needed.size < concurrency)
+  return hasReturned || (awaiting.size > 0 && needed.size < concurrency)
 }
 
 /** The event loop has a turn between two calls of a place. So timers run, and an error that a task has left behind costs no other call. */
@@ -115,22 +115,26 @@ function goOn(): void {
   kept = 0
   takeCalls(permits)
   if (!hasNews()) return
-  connection.send(Topic.ready, 0, 0, { awaiting: [...awaiting], unused, isFull: isFull() } satisfies Readiness)
+  connection.send(Topic.ready, 0, 0, { awaiting: [...awaiting], isFull: isFull() } satisfies Readiness)
   awaiting.clear()
-  unused = 0
+  hasReturned = false
 }
 
 /** Begins calls from the queue. */
 function takeCalls(permits: number): void {
-  for (; permits > 0; permits--) {
-    const isFree = needed.size < concurrency && !isClosing && begun < tasksPerRank
-    const call = isFree ? takeCall(queue as RoomFile, rank) : undefined
-    if (call === undefined) break
-    void run(call.id, call.task, true, [call.values], true)
+  while (permits > 0) {
+    if (needed.size >= concurrency || isClosing || begun >= tasksPerRank) {
+      returnPermits(queue as RoomFile, rank, permits)
+      break
+    }
+    const call = takeCall(queue as RoomFile, rank)
+    if (call !== undefined) {
+      permits--
+      void run(call.id, call.task, true, [call.values], true)
+    } else if (!keepPlace(queue as RoomFile, rank, permits)) break
   }
   if (permits === 0) return
-  leavePlace(queue as RoomFile, rank)
-  unused += permits
+  hasReturned = true
   goOnSoon()
 }
 

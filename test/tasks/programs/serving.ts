@@ -204,12 +204,18 @@ const rules: Record<string, () => Promise<void>> = {
 
   async 'goes on with the next call while the program computes'() {
     await using pool = await start({ ranks: 1 })
-    const { wait, touch } = pool.tasks
+    const { wait, same, touch } = pool.tasks
     const file = join(tmpdir(), 'touched')
-    const calls = [wait(20), touch(file)]
-    for (const end = performance.now() + 20_000; !existsSync(file);) ok(performance.now() < end)
-    await Promise.all(calls)
-    rmSync(file)
+    // The second call comes while the first one runs, or 0 to 100 µs after a short one: before, while or after the rank ends that.
+    for (let round = 0; round < 1000; round++) {
+      const first = round === 0 ? wait(20) : same(round)
+      for (const end = performance.now() + (round % 100) / 1000; performance.now() < end;);
+      const second = touch(file)
+      for (const end = performance.now() + 20_000; !existsSync(file);)
+        ok(performance.now() < end, `the second call of round ${round} has not begun`)
+      await Promise.all([first, second])
+      rmSync(file)
+    }
   },
 
   async 'loses no call to a rank that dies just after a task'() {
@@ -450,6 +456,11 @@ const rules: Record<string, () => Promise<void>> = {
     }),
 }
 
+// A failed check closes its pool, which rejects the open calls. Their errors must not end this process before it has printed the check's.
+process.on('unhandledRejection', (error) => {
+  console.error(error)
+  process.exitCode = 1
+})
 const wanted = process.argv[2] ?? ''
 for (const [name, check] of Object.entries(rules)) if (name.startsWith(wanted)) await check()
 console.log('done')

@@ -273,6 +273,53 @@ describe('the dealer of a pool', () => {
       }
     })
 
+    it('gives a call to a worker that has returned its permit, before it has read so', () => {
+      const { task } = tasksOf(dealer)
+      const worker = taker(0)
+      const controller = new AbortController()
+      void task.run([1], { signal: controller.signal }).catch(codeOf)
+      controller.abort()
+      worker.leavePlace()
+      expect(worker.permits).to.equal(0)
+      void task(2)
+      expect([worker.permits, worker.take()]).to.deep.equal([1, 2])
+    })
+
+    describe('when a call comes in the moment in which a worker leaves its place', () => {
+      /** The other side acts just before or just after the next atomic exchange. */
+      function interleave(when: 'before' | 'after', act: () => unknown): void {
+        const exchange = mock.method(Atomics, 'compareExchange', (...values: [Int32Array, number, number, number]) => {
+          exchange.mock.restore()
+          if (when === 'before') act()
+          const old = Atomics.compareExchange(...values)
+          if (when === 'after') act()
+          return old
+        })
+      }
+      afterEach(() => mock.restoreAll())
+
+      for (const when of ['before', 'after'] as const)
+        it(`begins the call if it comes just ${when} the worker notes its free place`, () => {
+          const { task } = tasksOf(dealer)
+          const worker = taker(0)
+          void task(1)
+          worker.take()
+          interleave(when, () => [task(2), task(3)])
+          worker.finish(false)
+          expect([worker.permits, worker.take()]).to.deep.equal([1, 2])
+        })
+
+      it('begins the call if the worker ends just after the dealer has looked for a free place', () => {
+        const { task } = tasksOf(dealer)
+        const worker = taker(0)
+        void task(1)
+        worker.take()
+        interleave('after', () => worker.finish(false))
+        void task(2)
+        expect([worker.permits, worker.take()]).to.deep.equal([1, 2])
+      })
+    })
+
     // These two take a tenth of their limit. If each step looked at all calls or maps, they would take several times the limit.
     it('does not slow down when a worker has finished thousands of calls whose replies were not read', () => {
       const { task } = tasksOf(dealer, { queueLimit: 1e6 })

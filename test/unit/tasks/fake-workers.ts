@@ -1,5 +1,5 @@
 /** Workers for the tests of the dealer. They do nothing by themselves, so a test decides the order of all events. */
-import { hasSurplus, leavePlace, takeCall } from '../../../src/tasks/call-queue.ts'
+import { keepPlace, takeCall } from '../../../src/tasks/call-queue.ts'
 import type { Dealer } from '../../../src/tasks/dealer.ts'
 import { createRemotes, type Remote } from '../../../src/tasks/remotes.ts'
 import type { Piece, Reply, Worker } from '../../../src/tasks/work.ts'
@@ -54,8 +54,8 @@ export class FakeWorker implements Worker {
   }
 
   /** The tasks of its pieces have returned promises. */
-  awaits(unused = 0): void {
-    this.dealer.ready(this, { awaiting: [...this.pieces.keys()], unused, isFull: false })
+  awaits(): void {
+    this.dealer.ready(this, { awaiting: [...this.pieces.keys()], isFull: false })
   }
 
   ask(): void {
@@ -117,9 +117,8 @@ export class Taker extends FakeWorker {
 
   /** Answers its oldest piece, and keeps the place if further calls wait. */
   override finish(isFull: boolean): () => void {
-    const takesNext = !isFull && this.oldest?.isCall === true && hasSurplus(this.#rooms)
+    const takesNext = !isFull && this.oldest?.isCall === true && keepPlace(this.#rooms, this.taker ?? 0)
     if (takesNext) this.permits++
-    else if (this.oldest?.isCall === true) leavePlace(this.#rooms, this.taker ?? 0)
     return super.finish(isFull, takesNext)
   }
 
@@ -135,10 +134,14 @@ export class Taker extends FakeWorker {
     }
   }
 
+  /** It has found no call for its permits. It returns them, without telling, unless a call has come meanwhile. */
+  leavePlace(): void {
+    if (!keepPlace(this.#rooms, this.taker ?? 0, this.permits)) this.permits = 0
+  }
+
   giveBack(): void {
-    const unused = this.permits
-    this.permits = 0
-    this.awaits(unused)
+    this.leavePlace()
+    this.awaits()
   }
 }
 
