@@ -35,6 +35,8 @@ export interface WaitingOptions {
    * cores they may run.
    */
   readonly oversubscribed: boolean
+  /** Milliseconds in which all these ranks would wake each other. A yield that takes longer is a slow one. */
+  readonly wakingTime?: number
 }
 
 export const DEFAULT_SPIN = 1000
@@ -67,6 +69,18 @@ const TOLERATED = 100
 const WAKE_UP = 0.05
 const MOST_LOST = 124
 
+// If ranks outnumber cores, they yield to each other. But if other processes compute on every core, each step of the ranks waits for a time
+// slice of those. Then more than a third of all yields are slow, and else less than a sixth. So a rank keeps a score, and rests when that
+// is full: it sleeps instead of yielding.
+
+/** A slow yield takes at least so many milliseconds, as a time slice does on Linux. */
+const TIME_SLICE = 1.5
+/** A slow yield adds so much to the score, and any other one takes 1 away. So the score rises if more than a quarter are slow. */
+const SLOW = 3
+const FULL_SCORE = 72
+/** A rest takes so many times as long as the yield before it. */
+const REST = 50
+
 /** A reaction to this promise is the cheapest way to run after the program's present code. */
 const RESOLVED = Promise.resolve()
 
@@ -88,6 +102,8 @@ export class Waiting {
   /** The time lost to other processes, in ms, and when it was last changed. */
   #lost = 0
   #lostAt = 0
+  #score = 0
+  #restEnd = 0
   #deliveries = 0
 
   constructor(waiter: Waiter, options: WaitingOptions) {
@@ -128,6 +144,18 @@ export class Waiting {
     const now = performance.now()
     if (this.#lostBy(now) > TOLERATED) return false
     this.#yield(now)
+    return true
+  }
+
+  /** Yields the core to the next of the ranks that outnumber their cores. Returns false instead while this rank rests. */
+  giveTurn(): boolean {
+    const start = performance.now()
+    if (start < this.#restEnd) return false
+    this.#waiter.yield()
+    const took = performance.now() - start
+    const isSlow = took > Math.max(TIME_SLICE, this.#options.wakingTime ?? 0) && took < STOPPED
+    this.#score = isSlow ? Math.min(this.#score + SLOW, FULL_SCORE) : Math.max(this.#score - 1, 0)
+    if (this.#score === FULL_SCORE) this.#restEnd = start + REST * took
     return true
   }
 
@@ -186,6 +214,7 @@ export class Waiting {
 
   /** Milliseconds from the first poll to sleep. */
   get #patience(): number {
+    if (this.#polledAt < this.#restEnd) return 0
     if (this.#lost <= TOLERATED || this.#lostBy(this.#polledAt) <= TOLERATED) return this.#spin
     return Math.min(this.#spin, WAKE_UP)
   }
@@ -198,7 +227,7 @@ export class Waiting {
     } else
       for (let i = 0; i < OVERSUBSCRIBED_POLLS; i++) {
         if (this.#companion?.poll() === true) return true
-        this.#waiter.yield()
+        if (!this.giveTurn()) break
         if (this.#waiter.poll(1)) return true
       }
     if (this.#companion?.poll() === true) return true
@@ -208,7 +237,8 @@ export class Waiting {
 
   /** The rank for which this one waits may need this core. Counts the time since `start` if another process has taken it. */
   #yield(start: number): void {
-    this.#waiter.yield()
+    if (this.#options.oversubscribed) this.giveTurn()
+    else this.#waiter.yield()
     this.#polledAt = performance.now()
     const took = this.#polledAt - start
     if (took > INTERRUPTED && took < STOPPED) {

@@ -36,12 +36,11 @@ export const boards: Target = {
       const wake = (rank: number): void => {
         if (rank === own || rank < 0 || rank >= RANKS) throw new Error(`rank ${own} wakes ${rank}`)
       }
-      const pause = (): void => {}
       return new SharedBoard(memory, layout, {
         own,
         looks: 1,
         pauses: 0,
-        pause,
+        pause: () => true,
         isComplete: () => true,
         wake,
       })

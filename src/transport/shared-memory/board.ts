@@ -114,7 +114,8 @@ export interface BoardOptions {
   /** How often a reader polls in a row for a record, and how many pauses with more polls follow before it does something else. */
   readonly looks: number
   readonly pauses: number
-  readonly pause: () => void
+  /** Returns false if the reader shall not poll again. */
+  readonly pause: () => boolean
   /** True when every rank has opened the board. */
   readonly isComplete: () => boolean
   readonly wake: (rank: number) => void
@@ -175,8 +176,7 @@ export class SharedBoard extends BoardReceipts {
     const { looks, pauses, pause } = this.#options
     for (let i = 0; ; i++) {
       for (let k = 0; k < looks; k++) if (this.hasRoom(bytes)) return true
-      if (i === pauses) return false
-      pause()
+      if (i === pauses || !pause()) return false
     }
   }
 
@@ -254,8 +254,7 @@ export class SharedBoard extends BoardReceipts {
     const records = this.of(rank)
     for (let i = 0; ; i++) {
       for (let k = 0; k < looks; k++) if (records.hasNextFor(this.own)) return true
-      if (i === pauses) return false
-      pause()
+      if (i === pauses || !pause()) return false
     }
   }
 

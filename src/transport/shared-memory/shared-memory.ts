@@ -36,6 +36,8 @@ const FULL_POLLS = 8
 const POLLS = 3000
 const OVERSUBSCRIBED_POLLS = 60
 const OVERSUBSCRIBED_TURNS = 16
+/** Milliseconds in which one rank wakes another on a busy machine. In a collective, each rank may wake every other one. */
+const WAKING_TIME = 0.05
 /** For a process that waits to exit: milliseconds between two polls, and until it gives up a rank that has never been present. */
 const FLUSH_PAUSE = 1
 const FLUSH_ABSENT = 5000
@@ -58,7 +60,7 @@ export class SharedMemory implements Transport {
   readonly #options: SharedMemoryOptions
   readonly #peers: LocalPeers
   /** `oversubscribed`: the ranks outnumber the cores that they have together, so they take turns. */
-  readonly #polling: { readonly spin: number; oversubscribed: boolean }
+  readonly #polling: { readonly spin: number; oversubscribed: boolean; wakingTime: number }
   readonly waiting: Waiting
   readonly #pipe: WakeUpPipe
   /** The program waits for packets. */
@@ -71,7 +73,7 @@ export class SharedMemory implements Transport {
   /** Marks this rank as present. From now on others may send. Throws when the system refuses something. */
   constructor(segment: MappedSegment, options: SharedMemoryOptions) {
     this.#segment = segment
-    this.#polling = { spin: options.spin ?? DEFAULT_SPIN, oversubscribed: true }
+    this.#polling = { spin: options.spin ?? DEFAULT_SPIN, oversubscribed: true, wakingTime: 0 }
     this.#options = options
     this.waiting = new Waiting(
       {
@@ -228,6 +230,7 @@ export class SharedMemory implements Transport {
   #countCores(): void {
     if (!this.#polling.oversubscribed) return
     const { cores = coresOf(this.#segment), neighbours } = this.#options
+    this.#polling.wakingTime = (WAKING_TIME * neighbours.length ** 2) / cores
     if (neighbours.length > cores) return
     this.#polling.oversubscribed = false
     // An empty ring has room for such a message. If ranks outnumber cores, the receiver copies it instead.
@@ -252,7 +255,7 @@ export class SharedMemory implements Transport {
       own,
       looks: !spins ? 1 : takesTurns ? OVERSUBSCRIBED_POLLS : POLLS,
       pauses: spins && takesTurns ? OVERSUBSCRIBED_TURNS : 0,
-      pause: () => this.#segment.native.yield(),
+      pause: () => this.waiting.giveTurn(),
       isComplete: () => ranks.every((index) => states.hasBoard(index)),
       wake: (index) => {
         if (states.sleep(index) === Sleep.asleep) members[index]?.wake()

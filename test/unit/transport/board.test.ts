@@ -19,7 +19,7 @@ function boards(
         own,
         looks: 1,
         pauses: 0,
-        pause: () => {},
+        pause: () => true,
         isComplete,
         wake: (rank) => void list.push(rank),
       }),

@@ -55,12 +55,19 @@ class Script {
 
   /** Listens until it sleeps, by a clock on which only giving the core away takes time: so many ms. */
   async asleepAfter(yieldTakes: () => number): Promise<void> {
+    await this.byClock(yieldTakes, async () => {
+      this.waiting.listen(true)
+      await this.asleep()
+    })
+  }
+
+  /** Runs `act` by such a clock, which `act` may also move forward. */
+  async byClock(yieldTakes: () => number, act: (pass: (milliseconds: number) => void) => unknown): Promise<void> {
     let time = performance.now()
     performance.now = () => time
     try {
       this.onYield = () => (time += yieldTakes())
-      this.waiting.listen(true)
-      await this.asleep()
+      await act((milliseconds) => (time += milliseconds))
     } finally {
       // Its prototype has the real one.
       Reflect.deleteProperty(performance, 'now')
@@ -207,6 +214,46 @@ describe('waiting', () => {
     await script.asleep()
     expect(polls).to.be.at.least(script.yields)
     script.waiting.listen(false)
+  })
+
+  describe('where ranks outnumber cores', () => {
+    /** Of 1,000 turns that a rank is asked to give, how many it gives. */
+    const given = ({ waiting }: Script): number => Array.from({ length: 1000 }).filter(() => waiting.giveTurn()).length
+
+    it('sleeps instead of yielding while other processes keep the core, and yields again when they have ended', async () => {
+      const script = new Script({ spin: 1e9, oversubscribed: true })
+      let slice = 4
+      await script.byClock(
+        () => (script.yields % 2 === 0 ? slice : 0.01),
+        async (pass) => {
+          const yields = given(script)
+          expect(yields).to.be.within(50, 100)
+          script.waiting.listen(true)
+          await Promise.resolve()
+          expect([script.sleeping, script.yields]).to.deep.equal([true, yields])
+          script.waiting.listen(false)
+          pass(1000)
+          expect(given(script)).to.be.within(1, 5)
+          slice = 0.01
+          pass(1000)
+          expect(given(script)).to.equal(1000)
+        },
+      )
+    })
+
+    for (const [when, wakingTime, yieldTakes] of [
+      ['only every fifth yield is slow', 0, (yields: number) => (yields % 5 === 0 ? 4 : 0.01)],
+      ['other ranks compute for a moment', 0, () => 1],
+      ['so many ranks would take longer to wake each other', 6, () => 4],
+      ['the process is stopped again and again', 0, () => 500],
+    ] as const)
+      it(`goes on yielding if ${when}`, async () => {
+        const script = new Script({ oversubscribed: true, wakingTime })
+        await script.byClock(
+          () => yieldTakes(script.yields),
+          () => expect(given(script)).to.equal(1000),
+        )
+      })
   })
 
   it('goes on looking as long as ever after it was stopped', async () => {
