@@ -102,6 +102,7 @@ export class Waiting {
   /** The time lost to other processes, in ms, and when it was last changed. */
   #lost = 0
   #lostAt = 0
+  /** The score of slow yields, and until when this rank rests. */
   #score = 0
   #restEnd = 0
   #deliveries = 0
