@@ -108,7 +108,8 @@ export class Takers {
     let free = 0
     for (const state of this.#states.values()) {
       if (!state.isLate) surplus -= Math.max(0, state.permits)
-      free += state.unreserved
+      // A worker with one place needs a message for each permit anyway.
+      if (state.worker.places > 1) free += state.unreserved
     }
     const isHeldBack = isGrowing && surplus > 0 && surplus < free
     while (surplus > 0 && !isHeldBack) {

@@ -82,6 +82,20 @@ describe('the dealer of a pool, with workers that take calls from a queue', () =
     expect([worker.permits, worker.take()]).to.deep.equal([1, 2])
   })
 
+  it('begins a call at once when several workers with one place have run out of calls, before it has read so', () => {
+    const { task } = tasksOf(dealer)
+    const workers = [taker(0), taker(1)]
+    for (const n of [1, 2, 3, 4]) void task(n)
+    for (const worker of [...workers, ...workers]) {
+      worker.take()
+      worker.finish(false)
+    }
+    for (const worker of workers) worker.leavePlace()
+    expect(workers.map(({ permits }) => permits)).to.deep.equal([0, 0])
+    void task(5)
+    expect(workers.filter(({ permits }) => permits > 0).map((worker) => worker.take())).to.deep.equal([5])
+  })
+
   describe('when a call comes in the moment in which a worker leaves its place', () => {
     /** The other side acts just before or just after the next atomic exchange. */
     function interleave(when: 'before' | 'after', act: () => unknown): void {
