@@ -3,7 +3,17 @@ import { expect } from 'chai'
 import { spawn } from 'node:child_process'
 import { writeSync } from 'node:fs'
 import type { Socket } from 'node:net'
-import { descriptorOf, findClasses, isInspected, isTimed, valueOf } from '../../src/node-internals.ts'
+import { text as textOf } from 'node:stream/consumers'
+import { fileURLToPath } from 'node:url'
+import { descriptorOf, findClasses, isTimed, valueOf } from '../../src/node-internals.ts'
+
+/** Runs a program that changes its process. It has the module as `internals`. */
+function outputOf(program: string): Promise<string> {
+  const module = new URL('../../src/node-internals.js', import.meta.url).href
+  const source = `const internals = await import(${JSON.stringify(module)})\n${program}`
+  const child = spawn(process.execPath, ['--input-type=module', '-e', source], { stdio: ['ignore', 'pipe', 'ignore'] })
+  return textOf(child.stdout)
+}
 
 describe('node-internals', () => {
   it('reads the value of a resolved promise at once', () => {
@@ -24,18 +34,11 @@ describe('node-internals', () => {
   })
 
   it('makes writes to a pipe wait until all is out', async () => {
-    const module = new URL('../../src/node-internals.js', import.meta.url).href
     const program = `
-      const { waitForWrites } = await import(${JSON.stringify(module)})
-      waitForWrites(process.stdout)
+      internals.waitForWrites(process.stdout)
       process.stdout.write('x'.repeat(1_000_000))
       process.kill(process.pid, 'SIGKILL')`
-    const child = spawn(process.execPath, ['--input-type=module', '-e', program], {
-      stdio: ['ignore', 'pipe', 'inherit'],
-    })
-    let length = 0
-    for await (const bytes of child.stdout) length += (bytes as Buffer).length
-    expect(length).to.equal(1_000_000)
+    expect((await outputOf(program)).length).to.equal(1_000_000)
   })
 
   it('tells signals that time aborts from others', () => {
@@ -53,7 +56,25 @@ describe('node-internals', () => {
     expect(Reflect.ownKeys(globalThis)).to.deep.equal(keys)
   })
 
-  it('knows that no debugger is there', () => {
-    expect(isInspected()).to.equal(process.getBuiltinModule('node:inspector').url() !== undefined)
+  it('knows whether a debugger may be there', async () => {
+    const program = `
+      const inspector = await import('node:inspector')
+      const before = internals.isInspected()
+      inspector.open(0, '127.0.0.1')
+      console.log(before, internals.isInspected())`
+    expect(await outputOf(program)).to.equal('false true\n')
+  })
+
+  it('lets require compile a file, and find one that Node does not find', async () => {
+    const file = fileURLToPath(new URL('../../../src/node-internals.ts', import.meta.url))
+    const program = `
+      const { createRequire } = await import('node:module')
+      const file = ${JSON.stringify(file)}
+      internals.extendRequire(
+        () => ({ source: 'module.exports = "compiled"', format: 'commonjs' }),
+        (request, importer) => (request === 'nowhere' && importer === file + '.cjs' ? file : undefined),
+      )
+      console.log(createRequire(file + '.cjs')('nowhere'))`
+    expect(await outputOf(program)).to.equal('compiled\n')
   })
 })
