@@ -99,7 +99,10 @@ async function performHere(tasks: Tasks, { task, isCall, items }: Piece, client:
     }
     if (reply.isLast) return
     results = []
-    if (!isNeeded) return void (await send({ results, time: 0, thrown: undefined, isLast: true }))
+    // Other pieces may have started tasks meanwhile.
+    const isNowFull = client.isFull?.() === true
+    if (!isNeeded || isNowFull)
+      return void (await send({ results, time: 0, thrown: undefined, isLast: true, isFull: isNowFull }))
     since = performance.now()
   }
 }

@@ -1,3 +1,4 @@
+import { setTimeout } from 'node:timers/promises'
 import { expect } from 'chai'
 import type { Reply } from '../../../src/tasks/work.ts'
 import { perform } from '../../../src/tasks/server.ts'
@@ -43,5 +44,25 @@ describe('the rank that runs a task', () => {
       await perform(tasks, { task, isCall: false, items }, { rank: 1, send })
       expect(all, task).to.deep.equal(items.map((n) => structuredClone(run(n))))
     }
+  })
+
+  it('starts no further item if another piece has reached the limit of tasks while it sent results', async () => {
+    let begun = 0
+    const replies: Reply[] = []
+    // Each result is sent at once, because the task takes longer than results may wait.
+    const tasks = { slow: (n: number) => setTimeout(20, n) }
+    const client = {
+      rank: 1,
+      onStart: () => void begun++,
+      isFull: () => begun >= 2,
+      send(reply: Reply): boolean {
+        // This is the task of the other piece.
+        if (replies.push(reply) === 1) begun++
+        return true
+      },
+    }
+    await perform(tasks, { task: 'slow', isCall: false, items: [1, 2, 3] }, client)
+    expect(replies.flatMap(({ results }) => results)).to.deep.equal([1])
+    expect(replies.at(-1)).to.include({ isLast: true, isFull: true })
   })
 })
