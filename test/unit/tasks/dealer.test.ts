@@ -1,8 +1,12 @@
 import { getEventListeners } from 'node:events'
 import { Readable } from 'node:stream'
 import { setImmediate, setTimeout } from 'node:timers/promises'
+import { inspect } from 'node:util'
 import { expect } from 'chai'
 import { Dealer } from '../../../src/tasks/dealer.ts'
+import { checkSettings } from '../../../src/tasks/remotes.ts'
+import { perform } from '../../../src/tasks/server.ts'
+import type { Reply } from '../../../src/tasks/work.ts'
 import { codeOf, FakeWorker, tasksOf } from './fake-workers.ts'
 
 describe('the dealer of a pool', () => {
@@ -78,6 +82,71 @@ describe('the dealer of a pool', () => {
     worker.answer()
     expect([worker.pieces.size, worker.isEnded]).to.deep.equal([0, true])
     expect(new FakeWorker(dealer, 'rank 0').oldest?.items).to.deep.equal([[3]])
+  })
+
+  it('replaces a worker that says it has done enough when its tasks have returned promises', () => {
+    const { task } = tasksOf(dealer)
+    const worker = new FakeWorker(dealer, 'rank 0', 2)
+    void Promise.all([task(1), task(2)])
+    dealer.ready(worker, { awaiting: [...worker.pieces.keys()], isFull: true })
+    expect(worker.pieces).to.have.property('size', 1)
+    worker.answer()
+    expect(worker).to.include({ isEnded: true, isStuck: false })
+  })
+
+  it('lets the caller run tasks only when it is alone, and none that has ended a worker', async () => {
+    const { task } = tasksOf(dealer, { retries: 1 })
+    const [caller, other] = [new FakeWorker(dealer, 'rank 0'), new FakeWorker(dealer, 'rank 1')]
+    caller.isCaller = true
+    const [fatal, harmless] = [task(1).catch(String), task(2)]
+    expect([caller.oldest, other.oldest?.items]).to.deep.equal([undefined, [[1]]])
+    dealer.died(other, 'was killed')
+    expect(caller.oldest?.items).to.deep.equal([[2]])
+    caller.answer()
+    expect(await harmless).to.equal(2)
+    expect(await fatal).to.match(/the task task has ended every rank that ran it, and only its caller is left$/)
+  })
+
+  it('lets the caller run a task that the last other worker had not begun', () => {
+    const [caller, other] = [new FakeWorker(dealer, 'rank 0'), new FakeWorker(dealer, 'rank 1')]
+    caller.isCaller = true
+    other.isComputing = true
+    void tasksOf(dealer).task(1)
+    dealer.died(other, 'was killed')
+    expect(caller.oldest?.items).to.deep.equal([[1]])
+  })
+
+  it('names a wrong argument of a call or a map, and what is legal', () => {
+    const { task } = tasksOf(dealer)
+    expect(() => task.run(1 as never)).to.throw(TypeError, 'values of task.run is 1; legal: the list')
+    expect(() => task.run([1], { timeout: -1 })).to.throw(RangeError, 'timeout is -1; legal: milliseconds')
+    expect(() => task.run([1], { timeot: 1 } as never)).to.throw(TypeError, 'unknown option timeot; legal: signal')
+    expect(() => task.map(1 as never)).to.throw(TypeError, 'items of task is 1; legal: an array')
+    for (const options of [null, 5])
+      expect(() => task.map([], options as never)).to.throw(TypeError, `options is ${options}; legal: an object`)
+  })
+
+  for (const [name, legal, illegal] of [
+    ['chunkSize', [1, 1e6], [0, 1.5, Infinity, '1']],
+    ['timeout', [0, 0.5, 2 ** 31 - 1], [-1, 2 ** 31, NaN, '1']],
+    ['retries', [0, 3, Infinity], [-1, 0.5, '1']],
+    ['concurrency', [1, 1000], [0, 1.5, 1001, '1']],
+    ['tasksPerRank', [1, Infinity], [0, 1.5, '1']],
+    ['memoryPerRank', [0.5, Infinity], [0, NaN, '1']],
+  ] as const)
+    it(`takes only legal values of ${name}`, () => {
+      for (const value of [...legal, undefined]) checkSettings({ [name]: value, note: 'of the program' }, [name])
+      for (const value of illegal)
+        expect(() => checkSettings({ [name]: value }, [name])).to.throw(`${name} is ${inspect(value)}; legal: `)
+    })
+
+  it('refuses a task that calls a remote function', async () => {
+    const { task } = tasksOf(dealer)
+    const errors: unknown[] = []
+    const client = { rank: 0, send: ({ thrown }: Reply) => errors.push(thrown?.value) > 0 }
+    for (const nested of [() => task(1), () => task.map([1])])
+      await perform({ nested: () => void nested() }, { task: 'nested', isCall: true, items: [[]] }, client)
+    for (const error of errors) expect(String(error)).to.match(/a task has called the remote function task,/)
   })
 
   it('repeats what its worker had not begun, and fails what it had', async () => {
@@ -157,6 +226,15 @@ describe('the dealer of a pool', () => {
       expect(await results).to.deep.equal(expected)
     })
 
+    it('sends the first item of an asynchronous iterator, although no second one comes', async () => {
+      const stream = new Readable({ objectMode: true, read() {} })
+      void tasksOf(dealer).task.map(stream, { chunkSize: 4 })
+      for (const item of ['first', 'second']) {
+        stream.push(item)
+        expect(await answerAll()).to.deep.equal([[item]])
+      }
+    })
+
     it('gives each item of an asynchronous iterator an array of its own, which its task may change', async () => {
       const array = new Float64Array(10_000)
       const results = tasksOf(dealer).task.map(Readable.from([array, array, array]), { chunkSize: 3 })
@@ -169,6 +247,33 @@ describe('the dealer of a pool', () => {
       const results = task.map(upTo(50).map((n) => ({ n, image: { pixels: new Uint8Array(300_000) } })))
       expect(Math.max(...(await answerAll()).map(({ length }) => length))).to.equal(4)
       expect(await results).to.have.length(50)
+    })
+
+    it('sends more and more quick items together, and slow ones alone', async () => {
+      const { task, other } = tasksOf(dealer)
+      void task.map(upTo(1000))
+      expect((await answerAll()).map(({ length }) => length).slice(0, 4)).to.deep.equal([1, 8, 64, 512])
+      worker.time = 100
+      void other.map(upTo(5))
+      expect(await answerAll()).to.have.length(5)
+    })
+
+    it('gives a worker one piece at a time, although the generator of the items calls tasks', async () => {
+      const { task, other } = tasksOf(dealer)
+      const calls: Promise<unknown>[] = []
+      function* items(): Generator<number> {
+        for (const n of [1, 2]) {
+          calls.push(other(-n))
+          yield n
+        }
+      }
+      const results = task.map(items(), { chunkSize: 1 })
+      expect(worker.pieces).to.have.property('size', 1)
+      await answerAll()
+      expect([await results, await Promise.all(calls)]).to.deep.equal([
+        [1, 2],
+        [-1, -2],
+      ])
     })
 
     it('ends a generator that has aborted its own map', async () => {

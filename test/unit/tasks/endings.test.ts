@@ -66,6 +66,11 @@ describe('the calls and maps of a pool', () => {
       expect([await outcomeOf(finished), await earlier]).to.deep.equal(['finished', [1, [2]]])
     })
 
+    it('reject for that reason, although the queue is full', async () => {
+      dealer.refuse(closed, false)
+      expect(await tasksOf(dealer, { queueLimit: 0 }).task(1).catch(codeOf)).to.equal('ERR_ABORTED')
+    })
+
     it('let it finish when the last of them is given up', async () => {
       const call = task.run([1], { timeout: 100 }).catch(codeOf)
       const finished = dealer.until(() => !dealer.isNeeded).then(() => 'finished')
@@ -91,6 +96,18 @@ describe('the calls and maps of a pool', () => {
     }
   })
 
+  it('end the wait of whoever needs one of them, or needs idle workers', async () => {
+    const isNeeded = dealer.until(() => dealer.isNeeded).then(() => 'needed')
+    const worker = new FakeWorker(dealer, 'rank 0')
+    await setImmediate()
+    void task.run([1], { timeout: 100 }).catch(() => {})
+    expect(await outcomeOf(isNeeded)).to.equal('needed')
+    await pass(100)
+    const isIdle = dealer.until(() => !dealer.isBusy).then(() => 'idle')
+    worker.answer()
+    expect(await outcomeOf(isIdle)).to.equal('idle')
+  })
+
   describe('with a signal', () => {
     it('never start if it is aborted already, and reject with its reason as the cause', async () => {
       const worker = new FakeWorker(dealer, 'rank 0')
@@ -100,6 +117,17 @@ describe('the calls and maps of a pool', () => {
       for (const error of await Promise.all(errors))
         expect(error).to.include({ name: 'AbortError', code: 'ERR_ABORTED', cause: 'the client has left' })
       expect([worker.oldest, getEventListeners(signal, 'abort')]).to.deep.equal([undefined, []])
+    })
+
+    it('keep no later call from starting if they are aborted while they wait', () => {
+      const worker = new FakeWorker(dealer, 'rank 0')
+      const controller = new AbortController()
+      void task(1)
+      void task.run([2], { signal: controller.signal }).catch(() => {})
+      controller.abort()
+      worker.answer()
+      void task(3)
+      expect(worker.oldest?.items).to.deep.equal([[3]])
     })
 
     it('leave no listener there if they fail', async () => {
@@ -154,6 +182,16 @@ describe('the calls and maps of a pool', () => {
       worker.answer()
       expect(await map).to.deep.equal([1, 2])
     })
+
+    it('also accept such a result if further items of its piece follow', async () => {
+      const worker = new FakeWorker(dealer, 'rank 0')
+      const map = task.map([1, 2], { chunkSize: 2, timeout: 100 }).catch(codeOf)
+      mock.timers.tick(1000)
+      worker.reply({ results: [1], isLast: false })
+      await setImmediate()
+      worker.reply({ results: [2] })
+      expect(await map).to.deep.equal([1, 2])
+    })
   })
 
   describe('whose worker has died', () => {
@@ -177,6 +215,17 @@ describe('the calls and maps of a pool', () => {
       expect(free.oldest?.items).to.deep.equal([2, 3])
       free.answer()
       expect(await map).to.deep.equal([1, 2, 3])
+    })
+
+    it('run again before the calls that wait in the queue', () => {
+      const rooms = new FakeRooms()
+      dealer.queue = new CallQueue(rooms, TASKS)
+      const [dying, other] = [new Taker(dealer, rooms, 0), new Taker(dealer, rooms, 1)]
+      for (const n of [1, 2, 3, 4]) void task.run([n], { retries: 1 })
+      dying.take()
+      other.take()
+      dealer.died(dying, 'was killed')
+      expect(other.runAll()).to.deep.equal([2, 1, 3, 4])
     })
 
     it('do not run again if they are given up meanwhile', async () => {
@@ -229,6 +278,17 @@ describe('the calls and maps of a pool', () => {
       expect(dealer.state).to.include({ running: 0, waiting: 0, failed: 1 })
     })
 
+  it('reject uncopied arguments and items that no message can carry, and keep the worker', async () => {
+    const worker = new FakeWorker(dealer, 'rank 0')
+    const bad = { cache: new WeakMap() }
+    const call = () => outcomeOf(task.run([bad], { copyArguments: false }).catch(String))
+    expect(await outcomeOf(task.map([bad]).catch(String))).to.match(/^TypeError: task\.map: item\.cache /)
+    expect(await call()).to.match(/^TypeError: task: arguments\[0\]\.cache /)
+    addTaker()
+    expect(await call()).to.match(/^TypeError: task: arguments\[0\]\.cache /)
+    expect([worker.isEnded, dealer.state.failed]).to.deep.equal([false, 3])
+  })
+
   describe('in a loop', () => {
     let [taken, isEnded] = [0, false]
     function* endless(): Generator<number> {
@@ -250,6 +310,41 @@ describe('the calls and maps of a pool', () => {
         for (let piece = 0; piece < 10 && worker.oldest !== undefined; piece++) worker.answer()
         expect(taken - index).to.be.at.most(4)
       }
+    })
+
+    it('take more items at once while the loop is quick, and fewer when it has become slow', async () => {
+      const clock = mock.method(performance, 'now', () => 0)
+      const worker = new FakeWorker(dealer, 'rank 0')
+      worker.time = 0.001
+      const results = task.completed(endless())
+      let read = 0
+      /** Returns how many items the map is ahead afterwards. */
+      const loop = async (count: number, milliseconds: number): Promise<number> => {
+        for (const end = read + count; read < end; read++) {
+          const next = results.next()
+          if ((await outcomeOf(next)) === 'pending') worker.answer()
+          await next
+          const now = performance.now() + milliseconds
+          clock.mock.mockImplementation(() => now)
+        }
+        return taken - read
+      }
+      const ahead = [await loop(100, 0), await loop(1000, 100)]
+      clock.mock.restore()
+      expect(ahead[0]).to.be.above(20)
+      expect(ahead[1]).to.be.at.most(2)
+    })
+
+    it('give the results that have come before an error', async () => {
+      const worker = new FakeWorker(dealer, 'rank 0')
+      const results = task.completed([1, 2, 3], { chunkSize: 3 })
+      const first = results.next()
+      worker.reply({ results: [1], isLast: false })
+      await first
+      worker.reply({ results: [2], thrown: describeThrown(new RangeError('too large'), 0, 'task') })
+      await setImmediate()
+      expect((await results.next()).value).to.deep.equal({ index: 1, value: 2 })
+      expect(await results.next().catch(String)).to.equal('RangeError: too large')
     })
 
     it('end with the loop, but cost no worker and no item of another map', async () => {

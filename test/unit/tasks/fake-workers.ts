@@ -2,19 +2,22 @@
 import { keepPlace, takeCall } from '../../../src/tasks/call-queue.ts'
 import type { Dealer } from '../../../src/tasks/dealer.ts'
 import { createRemotes, type Remote } from '../../../src/tasks/remotes.ts'
+import { codec } from '../../../src/tasks/values.ts'
 import type { Piece, Reply, Worker } from '../../../src/tasks/work.ts'
 import type { FakeRooms } from './fake-rooms.ts'
 
 /** A worker that answers when the test says so. */
 export class FakeWorker implements Worker {
   readonly name: string
-  readonly isCaller = false
+  isCaller = false
   readonly places: number
   readonly taker: number | undefined
   readonly dealer: Dealer
   /** What it runs, by id. */
   readonly pieces = new Map<number, Piece>()
   isEnded = false
+  /** It was ended while it computed, so it gets SIGKILL soon. */
+  isStuck = false
   /** It has been asked whether it reacts, and has not answered. */
   isAsked = false
   /** Milliseconds that each piece takes. */
@@ -38,6 +41,8 @@ export class FakeWorker implements Worker {
   }
 
   send(id: number, piece: Piece): void {
+    // It throws as a real worker does.
+    codec.encode(piece.items)
     this.pieces.set(id, piece)
   }
 
@@ -62,8 +67,9 @@ export class FakeWorker implements Worker {
     this.isAsked = true
   }
 
-  end(): void {
+  end(isStuck: boolean): void {
     this.isEnded = true
+    this.isStuck = isStuck
   }
 
   /** Answers its oldest piece, or a part of it, as the test says. */

@@ -69,20 +69,69 @@ describe('the dealer of a pool, after some time,', () => {
   })
 
   it('finds a worker for a call although all take long to react', async () => {
-    const { task } = tasksOf(dealer)
     const workers = [new FakeWorker(dealer, 'rank 0'), new FakeWorker(dealer, 'rank 1')]
     for (const worker of workers) worker.isComputing = true
-    void task(1)
-    for (let round = 0; round < 10; round++) {
-      await passInSteps(50)
+    void tasksOf(dealer).task(1)
+    const ids = (): number[] => workers.flatMap(({ pieces }) => [...pieces.keys()])
+    // A worker would begin the call if it could keep that for 100 ms.
+    let isBegun = false
+    for (let round = 0; round < 10 && !isBegun; round++) {
       for (const worker of workers) if (worker.pieces.size === 0) dealer.reacted(worker)
+      const [id = 0] = ids()
+      await passInSteps(100)
+      isBegun = ids().includes(id)
     }
-    const holder = workers.find(({ pieces }) => pieces.size > 0)
-    const ids = [...(holder?.pieces.keys() ?? [])]
-    await passInSteps(50)
-    expect([...(holder?.pieces.keys() ?? [])])
-      .to.have.length(1)
-      .and.deep.equal(ids)
+    expect(isBegun).to.equal(true)
+  })
+
+  it('leaves a piece with a worker that is not late yet, or is the only one', async () => {
+    const { task } = tasksOf(dealer)
+    const only = new FakeWorker(dealer, 'rank 0')
+    only.isComputing = true
+    void task(1)
+    await passInSteps(100)
+    expect(only.oldest?.items).to.deep.equal([[1]])
+    const second = new FakeWorker(dealer, 'rank 1')
+    second.isComputing = true
+    void task(2)
+    await pass(10)
+    expect(second.oldest?.items).to.deep.equal([[2]])
+  })
+
+  it('gives a late worker no permits, and takes its permits for none that it will use', async () => {
+    const { task } = tasksOf(dealer)
+    const [free, late] = takersOf(8, 8) as [Taker, Taker]
+    void task(0)
+    await passInSteps(20)
+    expect(free.runAll()).to.deep.equal([0])
+    for (const n of [1, 2, 3, 4]) void task(n)
+    await setImmediate()
+    expect([free.permits, late.permits]).to.deep.equal([4, 1])
+  })
+
+  it('neither warns of a worker nor ends it while it runs a long task that it has taken without telling', async () => {
+    const { task } = tasksOf(dealer)
+    const [worker] = takersOf(2) as [Taker]
+    void Promise.all([task(1), task(2)])
+    await setImmediate()
+    worker.take()
+    await passInSteps(100)
+    void task.run([3], { timeout: 10 }).catch(() => {})
+    await passInSteps(7000)
+    expect(worker).to.deep.include({ warnings: [], isAsked: false, isEnded: false })
+  })
+
+  it('never starts the items of a map that has ended before their worker had begun them', async () => {
+    const worker = new FakeWorker(dealer, 'rank 0')
+    worker.isComputing = true
+    const { task } = tasksOf(dealer)
+    const results = task.completed([1, 2], { chunkSize: 1 })
+    const first = results.next()
+    worker.answer()
+    await first
+    expect(worker.oldest?.items).to.deep.equal([2])
+    await results.return?.()
+    expect(worker.oldest).to.equal(undefined)
   })
 
   it('never starts what was given up or dropped before its worker had begun it', async () => {
@@ -119,7 +168,32 @@ describe('the dealer of a pool, after some time,', () => {
     expect(blocked.isEnded).to.equal(false)
     void task.run([2], { timeout: 10 }).catch(() => {})
     await passInSteps(1010)
-    expect(blocked.isEnded).to.equal(true)
+    expect(blocked).to.include({ isEnded: true, isStuck: true })
+  })
+
+  it('keeps a blocked worker if a call has failed for another reason, or has run elsewhere', async () => {
+    const { task } = tasksOf(dealer)
+    const [other, blocked] = takersOf(1, 1) as [Taker, Taker]
+    void task.run([1], { timeout: 100 }).catch(() => {})
+    await passInSteps(20)
+    other.take()
+    await passInSteps(100)
+    other.answer()
+    await task(new WeakMap()).catch(() => {})
+    await passInSteps(7000)
+    expect(blocked.warnings).to.have.length(1)
+    expect(blocked.isEnded).to.equal(false)
+  })
+
+  it('asks a blocked worker no more once it has reacted', async () => {
+    const { task } = tasksOf(dealer)
+    const [worker] = takersOf(1) as [Taker]
+    void task(1)
+    await passInSteps(4000)
+    worker.runAll()
+    worker.isAsked = false
+    await passInSteps(10_000)
+    expect(worker.isAsked).to.equal(false)
   })
 
   it('keeps a blocked worker that reacts within 5 s, although a call was given up', async () => {
@@ -142,7 +216,39 @@ describe('the dealer of a pool, after some time,', () => {
     await pass(249)
     expect(worker.isEnded).to.equal(false)
     await pass(1)
-    expect(worker.isEnded).to.equal(true)
+    expect(worker).to.include({ isEnded: true, isStuck: true })
+  })
+
+  it('keeps a worker whose given-up task has ended in time, and counts that task once', async () => {
+    const { task } = tasksOf(dealer)
+    const worker = new FakeWorker(dealer, 'rank 0')
+    void task.run([1], { timeout: 100 }).catch(() => {})
+    void task(2)
+    await pass(100)
+    await pass(249)
+    worker.answer()
+    await pass(1)
+    expect(worker.isEnded).to.equal(false)
+    expect(dealer.state).to.deep.equal({ ready: 1, running: 1, waiting: 0, done: 0, failed: 1 })
+  })
+
+  it('goes on using a worker that has lost one of many places, and ends it when it runs nothing else', async () => {
+    const { task } = tasksOf(dealer)
+    const worker = new FakeWorker(dealer, 'rank 0', 4)
+    const calls = [task(1)]
+    worker.awaits()
+    void task.run([2], { timeout: 0 }).catch(() => {})
+    worker.awaits()
+    await pass(1)
+    await pass(250)
+    calls.push(task(3))
+    expect(worker.pieces).to.have.property('size', 3)
+    worker.answer()
+    expect(worker.isEnded).to.equal(false)
+    // The given-up task never answers.
+    worker.pieces.delete([...worker.pieces.keys()][0] ?? 0)
+    worker.answer()
+    expect([await Promise.all(calls), worker.isEnded]).to.deep.equal([[1, 3], true])
   })
 
   it('ends a worker that has not reacted for 5 s, and fails its other tasks', async () => {
@@ -166,6 +272,17 @@ describe('the dealer of a pool, after some time,', () => {
     await pass(1001)
     expect(worker.isEnded).to.equal(true)
     expect(await other).to.equal('MpiError: rank 0 did not react for 5 s while it ran the task task')
+  })
+
+  it('ends a worker that has lost half its places and does not react, although it runs another task', async () => {
+    const { task } = tasksOf(dealer)
+    const worker = new FakeWorker(dealer, 'rank 0', 2)
+    const other = task(1).catch(codeOf)
+    worker.awaits()
+    void task.run([2], { timeout: 0 }).catch(() => {})
+    await passInSteps(5300)
+    expect(worker).to.deep.include({ isEnded: true, warnings: [] })
+    expect(await other).to.equal('ERR_RANK_FAILED')
   })
 
   it('gives no new tasks to a worker that has lost half its places', async () => {
