@@ -9,7 +9,7 @@ import { world, type Communicator, type MpiError } from '../index.ts'
 import { shareInProcess } from '../package.ts'
 import { loadNative, type Mutex, type Native } from '../transport/native.ts'
 import { closeFile, createFile, openFile, type FileOffer } from '../transport/shared-memory/memory-file.ts'
-import { createChanges, Keeper, type Changes, type Words } from './keeper.ts'
+import { createChanges, Keeper, NO_ENDINGS, type Changes, type Endings, type Words } from './keeper.ts'
 import { recordsIn, type Item } from './values.ts'
 
 /** Where memory begins in its file: behind all items of a queue. */
@@ -199,12 +199,12 @@ export async function create(kind: 'counter' | 'lock' | 'queue', communicator: C
   const wake = (): void => queueMicrotask(() => void ask('wake'))
   const changes = createChanges(words as unknown as Words, recordsIn(file as number), wake)
   /** Ranks that have ended, as far as this one has heard. */
-  let gone: readonly number[] = []
+  let endings = NO_ENDINGS
   /** Asks which ranks have ended. Resolves with true if there are more than this one knew of. */
   const learn = async (): Promise<boolean> => {
-    const known = gone.length
-    gone = (await ask('ended')) as typeof gone
-    return gone.length > known
+    const known = endings.count
+    endings = (await ask('ended')) as Endings
+    return endings.count > known
   }
   /**
    * Makes a change as soon as another rank allows it. Resolves with undefined if none ever will.
@@ -219,11 +219,11 @@ export async function create(kind: 'counter' | 'lock' | 'queue', communicator: C
     if (isInMemory) session.endpoint()
     const deadline = limits?.timeout === undefined ? undefined : performance.now() + limits.timeout
     for (let isOver = false, site = mutex ? undefined : new Error(); ;) {
-      const known = gone
-      const make = () => changes[how](pooled.id ?? world.rank, known, value as never)
+      const { count, gone } = endings
+      const make = () => changes[how](pooled.id ?? world.rank, gone, value as never)
       const exchange = isInMemory || kind !== 'queue' ? undefined : createFile()
       const sent = exchange ? { ...(value as Item), path: exchange.offer.path } : value
-      const result = mutex ? mutex(make) : await ask(how, known, sent)
+      const result = mutex ? mutex(make) : await ask(how, gone, sent)
       closeFile(exchange?.file)
       // After a wait, its stack may not reach the program.
       if (result === undefined) site ??= new Error()
@@ -231,14 +231,14 @@ export async function create(kind: 'counter' | 'lock' | 'queue', communicator: C
       if (result !== undefined) return result as T
       if (isOver) return (file = closeFile(file)) as T
       const number = waits++
-      const changed = ask('wait', known.length, number) as Promise<typeof gone | undefined>
+      const changed = ask('wait', count, number) as Promise<Endings | undefined>
       // `--stats` and `--trace` listen.
       channel('zmpi.wait').publish({ operation: how, communicator, change: changed })
       const text = `${how}() of a ${kind}${detail}`
       try {
         const now = await session.untilChanged(text, site as Error, changed, limits && { ...limits, deadline })
         isOver = now === undefined
-        gone = now ?? gone
+        endings = now ?? endings
       } catch (error) {
         // Otherwise a change would wake this rank, and no other one.
         ask('giveUp', number).catch(() => {})

@@ -15,6 +15,8 @@ const [HEAD, TAIL] = [0, 1] as const
 const WAITING = 2
 export type Words = Record<0 | 1 | 2, number>
 
+const holderOf = (words: Words): number => words[VALUE] - 1
+
 type Sized = { readonly length: number }
 
 /** The items of a queue, by their positions. */
@@ -37,7 +39,7 @@ export function createChanges(words: Words, items: QueueItems, wake: () => void)
   const look = () => ({ bytes: words[TAIL] - words[HEAD], taken: words[HEAD] })
   /** Gives the lock to a rank, unless another one that lives has it. */
   const give = (rank: number, gone: readonly number[]): { readonly lostBy?: number } | undefined => {
-    const holder = words[VALUE] - 1
+    const holder = holderOf(words)
     const isLost = gone.includes(holder)
     if (holder >= 0 && !isLost) return undefined
     words[VALUE] = rank + 1
@@ -114,15 +116,27 @@ export type ArrayChange = keyof ReturnType<typeof createArrayChanges>
 /** Its methods get the rank that calls, and the values. They return the answer, or a promise of it. */
 type Kept = Readonly<Record<string, (rank: number, ...values: never[]) => unknown>>
 
+/** The ranks that have ended. */
+export interface Endings {
+  readonly count: number
+  /** All of them, or at least those that still have a lock. */
+  readonly gone: readonly number[]
+}
+
+export const NO_ENDINGS: Endings = { count: 0, gone: [] }
+
 export class Keeper {
   readonly #kept = new Map<string, Kept>()
-  /** Ranks that have ended. */
-  readonly gone: number[] = []
+  #endings = NO_ENDINGS
   /** Warns in 5 s, unless the timer is cleared before. */
   readonly warnLater: (text: string) => NodeJS.Timeout
 
   constructor(warn: (text: string) => unknown = () => {}) {
     this.warnLater = (text) => setTimeout(warn, 5000, text).unref()
+  }
+
+  get endings(): Endings {
+    return this.#endings
   }
 
   handle(rank: number, { name, method, values }: StateRequest, reply: (answer: unknown) => void): void {
@@ -135,20 +149,33 @@ export class Keeper {
   }
 
   left(rank: number): void {
-    if (this.gone.includes(rank)) return
-    this.gone.push(rank)
+    const { count, gone } = this.#endings
+    if (gone.includes(rank)) return
+    this.#endings = { count: count + 1, gone: [...gone, rank] }
     for (const { left } of this.#kept.values()) left?.(rank)
+  }
+
+  /**
+   * Forgets the ranks that have ended and have no lock. A pool may replace thousands of ranks.
+   * @param shared the numbers of the states that are in shared memory, and not here
+   */
+  forgetEnded(shared: readonly Words[]): void {
+    const { count, gone } = this.#endings
+    const hasLock = (rank: number): boolean =>
+      shared.some((words) => holderOf(words) === rank) || [...this.#kept.values()].some(({ has }) => has?.(rank))
+    this.#endings = { count, gone: gone.filter(hasLock) }
   }
 }
 
 interface KeptWait {
   readonly rank: number
-  readonly reply: (gone?: readonly number[]) => void
+  readonly reply: (endings?: Endings) => void
 }
 
-function keep(members: readonly number[], { gone }: Keeper): Kept {
+function keep(members: readonly number[], keeper: Keeper): Kept {
+  const words = { 0: 0, 1: 0, 2: 0 }
   /** Ranks that may still put items. */
-  const open = new Set(members.filter((rank) => !gone.includes(rank)))
+  const open = new Set(members.filter((rank) => !keeper.endings.gone.includes(rank)))
   /** By their ranks and numbers, the oldest first. */
   const waiting = new Map<string, KeptWait>()
   /** Calls of `wake` that have not ended a wait yet. */
@@ -159,7 +186,7 @@ function keep(members: readonly number[], { gone }: Keeper): Kept {
     for (const [key, { reply }] of waiting) {
       if (wakes === 0 && open.size > 0) return
       waiting.delete(key)
-      reply(wakes > 0 ? gone : undefined)
+      reply(wakes > 0 ? keeper.endings : undefined)
       wakes = Math.max(0, wakes - 1)
     }
   }
@@ -169,7 +196,8 @@ function keep(members: readonly number[], { gone }: Keeper): Kept {
     deliver()
   }
   return {
-    ...createChanges([0, 0, 0], new Map<number, Item>(), wake),
+    ...createChanges(words, new Map<number, Item>(), wake),
+    has: (rank) => holderOf(words) === rank,
     wake,
     end,
     /**
@@ -178,21 +206,22 @@ function keep(members: readonly number[], { gone }: Keeper): Kept {
      * @param number of the wait, among those of this rank
      */
     wait: (rank, known: number, number: number) =>
-      new Promise<readonly number[] | undefined>((reply) => {
-        if (known !== gone.length) return reply(gone)
+      new Promise<Endings | undefined>((reply) => {
+        // A rank that has ended may have changed something and woken nobody.
+        if (known !== keeper.endings.count) return reply(keeper.endings)
         waiting.set(`${rank} ${number}`, { rank, reply })
         deliver()
       }),
     /** The rank does not wait any more. If it was woken meanwhile, another one is. */
     giveUp(rank, number: number) {
       const key = `${rank} ${number}`
-      waiting.get(key)?.reply(gone)
+      waiting.get(key)?.reply(keeper.endings)
       if (!waiting.delete(key)) wake()
     },
-    ended: () => gone,
+    ended: () => keeper.endings,
     left(rank) {
       // It may have changed something and woken nobody.
-      for (const each of waiting.values()) if (each.rank !== rank) each.reply(gone)
+      for (const each of waiting.values()) if (each.rank !== rank) each.reply(keeper.endings)
       waiting.clear()
       end(rank)
     },

@@ -7,7 +7,7 @@ import { world } from '../index.ts'
 import type { StateRequest } from '../protocol/control.ts'
 import { closeFile } from '../transport/shared-memory/memory-file.ts'
 import { offerParts, openParts, pooled, type OfferedParts, type SharedParts } from './common-state.ts'
-import { Keeper } from './keeper.ts'
+import { Keeper, type Words } from './keeper.ts'
 
 export interface ShareRequest {
   readonly kind: 'share'
@@ -77,12 +77,10 @@ export class PoolState {
     this.#keeper.handle(request.method === 'end' ? id % this.#size : id, request, answer)
   }
 
-  /** A process has ended. Only one that had a lock is remembered, because a pool may replace thousands. */
+  /** A process has ended. */
   left(id: number): void {
-    const { gone } = this.#keeper
     this.#keeper.left(id)
-    const at = gone.indexOf(id)
-    if (at >= 0 && !this.#isSpread && !this.#made.some(({ words }) => words?.words[0] === id + 1)) gone.splice(at, 1)
+    this.#keeper.forgetEnded(this.#made.flatMap(({ words }) => (words ? [words.words as unknown as Words] : [])))
   }
 
   close(): void {

@@ -8,6 +8,7 @@ import { setTimeout as pause } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
 import { expect } from 'chai'
+import { program as launched } from '../support/zmpirun.ts'
 
 const program = (name: string): string => fileURLToPath(new URL(`programs/${name}`, import.meta.url))
 
@@ -136,6 +137,16 @@ describe('a pool that a program starts', function () {
   ])
     it(rule, async () => {
       const { ended, stdout, stderr } = start(rule.replace(' @more', ''), 'serving.js')
+      expect([await ended, await stdout], (await stderr).slice(-2000)).to.deep.equal([0, 'done\n'])
+    })
+
+  for (const [how, where, variables] of [
+    ['memory', 'that share memory', {}],
+    ['none', 'that share none', { NODE_OPTIONS: `--require=${JSON.stringify(launched('other-system.cjs'))}` }],
+    ['hosts', 'on other hosts', {}],
+  ] as const)
+    it(`gives the lock of a dead rank to the next one, with ranks ${where} @more`, async () => {
+      const { ended, stdout, stderr } = start(how, 'dies-with-lock.js', variables)
       expect([await ended, await stdout], (await stderr).slice(-2000)).to.deep.equal([0, 'done\n'])
     })
 

@@ -1,6 +1,6 @@
 import { setImmediate } from 'node:timers/promises'
 import { expect } from 'chai'
-import { Keeper } from '../../../src/tasks/keeper.ts'
+import { createChanges, Keeper, NO_ENDINGS } from '../../../src/tasks/keeper.ts'
 
 describe('the keeper of shared state', () => {
   let keeper = new Keeper()
@@ -26,7 +26,7 @@ describe('the keeper of shared state', () => {
     ])
     keeper.left(0)
     await setImmediate()
-    expect(answers.splice(0)).to.deep.equal([[1, [0]]])
+    expect(answers.splice(0)).to.deep.equal([[1, { count: 1, gone: [0] }]])
     ask(1, 'lock', 'acquire', [0])
     ask(1, 'lock', 'release', [0])
     ask(1, 'lock', 'acquire', [0])
@@ -42,8 +42,17 @@ describe('the keeper of shared state', () => {
     await setImmediate()
     expect(answers).to.deep.equal([
       [0, undefined],
-      [1, [0]],
+      [1, { count: 1, gone: [0] }],
     ])
+  })
+
+  it('forgets the ranks that have ended, but not their number, and none that still has a lock', () => {
+    ask(1, 'lock', 'acquire', [])
+    const inMemory = { 0: 0, 1: 0, 2: 0 }
+    createChanges(inMemory, new Map(), () => {}).acquire(2, [])
+    for (const rank of [0, 1, 2, 3]) keeper.left(rank)
+    keeper.forgetEnded([inMemory])
+    expect(keeper.endings).to.deep.equal({ count: 4, gone: [1, 2] })
   })
 
   it('wakes a rank whose wait begins after the item has come', async () => {
@@ -56,7 +65,7 @@ describe('the keeper of shared state', () => {
     expect(answers).to.deep.equal([
       [1, undefined],
       [0, { bytes: 24, taken: 0 }],
-      [1, []],
+      [1, NO_ENDINGS],
       [1, item],
     ])
   })
@@ -66,7 +75,7 @@ describe('the keeper of shared state', () => {
     const woken = async (rank: number, method: string, ...values: unknown[]): Promise<number[]> => {
       ask(rank, 'lock', method, ...values)
       await setImmediate()
-      return answers.splice(0).flatMap(([who, answer]) => (Array.isArray(answer) ? [who] : []))
+      return answers.splice(0).flatMap(([who, answer]) => (answer === NO_ENDINGS ? [who] : []))
     }
     expect(await woken(1, 'giveUp', 0)).to.deep.equal([1])
     expect(await woken(1, 'wake')).to.deep.equal([0])
@@ -84,7 +93,7 @@ describe('the keeper of shared state', () => {
     ask(0, 'queue', 'wait', 1)
     await setImmediate()
     expect(answers).to.deep.equal([
-      [0, [1]],
+      [0, { count: 1, gone: [1] }],
       [0, undefined],
     ])
   })
