@@ -9,7 +9,7 @@ import { world, type Communicator, type MpiError } from '../index.ts'
 import { shareInProcess } from '../package.ts'
 import { loadNative, type Mutex, type Native } from '../transport/native.ts'
 import { closeFile, createFile, openFile, type FileOffer } from '../transport/shared-memory/memory-file.ts'
-import { createChanges, Keeper, NO_ENDINGS, type Changes, type Endings, type Words } from './keeper.ts'
+import { createChanges, Keeper, mustWait, NO_ENDINGS, type Changes, type Endings, type Words } from './keeper.ts'
 import { recordsIn, type Item } from './values.ts'
 
 /** Where memory begins in its file: behind all items of a queue. */
@@ -196,7 +196,7 @@ export async function create(kind: 'counter' | 'lock' | 'queue', communicator: C
   const { words = [], mutex } = (isInMemory && shared.words) || { mutex: undefined }
   const ask = askerOf(shared.members)
   void ask('create', shared.members.ranks)
-  const wake = (): void => queueMicrotask(() => void ask('wake'))
+  const wake = (number: number): void => queueMicrotask(() => void ask('wake', number))
   const changes = createChanges(words as unknown as Words, recordsIn(file as number), wake)
   /** Ranks that have ended, as far as this one has heard. */
   let endings = NO_ENDINGS
@@ -226,12 +226,13 @@ export async function create(kind: 'counter' | 'lock' | 'queue', communicator: C
       const result = mutex ? mutex(make) : await ask(how, gone, sent)
       closeFile(exchange?.file)
       // After a wait, its stack may not reach the program.
-      if (result === undefined) site ??= new Error()
+      const isWaiting = mustWait(result)
+      if (isWaiting) site ??= new Error()
       await giveTurn()
-      if (result !== undefined) return result as T
+      if (!isWaiting) return result as T
       if (isOver) return (file = closeFile(file)) as T
       const number = waits++
-      const changed = ask('wait', count, number) as Promise<Endings | undefined>
+      const changed = ask('wait', count, number, result.afterWake) as Promise<Endings | undefined>
       // `--stats` and `--trace` listen.
       channel('zmpi.wait').publish({ operation: how, communicator, change: changed })
       const text = `${how}() of a ${kind}${detail}`

@@ -11,9 +11,19 @@ import type { Item } from './values.ts'
 const VALUE = 0
 /** Of a queue: where its oldest item begins, and where the next one will begin. */
 const [HEAD, TAIL] = [0, 1] as const
-/** So many calls wait until another rank changes something. */
+/** At most so many calls wait until another rank changes something. A call that gives up stays counted, and costs one needless wake. */
 const WAITING = 2
-export type Words = Record<0 | 1 | 2, number>
+/** The number of the latest wake. */
+const WAKES = 3
+export type Words = Record<0 | 1 | 2 | 3, number>
+
+/** A rank must wait for a wake with a higher number than this. */
+export interface MustWait {
+  readonly afterWake: number
+}
+
+export const mustWait = (result: unknown): result is MustWait =>
+  (result as Partial<MustWait> | null)?.afterWake !== undefined
 
 const holderOf = (words: Words): number => words[VALUE] - 1
 
@@ -28,12 +38,18 @@ interface QueueItems {
 
 /**
  * The changes of a state, which ranks make one at a time. They get the rank, the ranks that have ended, and a value. They return
- * undefined if the rank must wait. A rank may be killed meanwhile, so each change is one assignment.
- * @param wake ends the wait of one rank
+ * `MustWait` if the rank must wait. A rank may be killed meanwhile, so each change is one assignment.
+ * @param wake ends the wait of one rank. It gets the number of this wake
  */
-export function createChanges(words: Words, items: QueueItems, wake: () => void) {
+export function createChanges(words: Words, items: QueueItems, wake: (number: number) => void) {
   const wakeOne = (): void => {
-    if (words[WAITING] > 0 && words[WAITING]-- > 0) wake()
+    if (words[WAITING] === 0) return
+    words[WAITING]--
+    wake(++words[WAKES])
+  }
+  const wait = (): MustWait => {
+    words[WAITING]++
+    return { afterWake: words[WAKES] }
   }
   /** Bytes in a queue, and those that ranks have taken from it. */
   const look = () => ({ bytes: words[TAIL] - words[HEAD], taken: words[HEAD] })
@@ -53,7 +69,7 @@ export function createChanges(words: Words, items: QueueItems, wake: () => void)
       words[VALUE] = before + step
       return before
     },
-    acquire: (rank: number, gone: readonly number[]) => give(rank, gone) ?? void words[WAITING]++,
+    acquire: (rank: number, gone: readonly number[]) => give(rank, gone) ?? wait(),
     tryAcquire: (rank: number, gone: readonly number[]) => give(rank, gone) ?? null,
     release(): true {
       words[VALUE] = 0
@@ -67,9 +83,9 @@ export function createChanges(words: Words, items: QueueItems, wake: () => void)
       return look()
     },
     /** @param request becomes part of the item */
-    take(_rank: number, _gone: readonly number[], request?: object): Sized | undefined {
+    take(_rank: number, _gone: readonly number[], request?: object): Sized | MustWait {
       const at = words[HEAD]
-      if (at === words[TAIL]) return void words[WAITING]++
+      if (at === words[TAIL]) return wait()
       const item = items.get(at) as Sized
       // If this rank dies before, another one takes the item.
       words[HEAD] = at + item.length
@@ -173,44 +189,48 @@ interface KeptWait {
 }
 
 function keep(members: readonly number[], keeper: Keeper): Kept {
-  const words = { 0: 0, 1: 0, 2: 0 }
+  const words = { 0: 0, 1: 0, 2: 0, 3: 0 }
   /** Ranks that may still put items. */
   const open = new Set(members.filter((rank) => !keeper.endings.gone.includes(rank)))
   /** By their ranks and numbers, the oldest first. */
   const waiting = new Map<string, KeptWait>()
-  /** Calls of `wake` that have not ended a wait yet. */
-  let wakes = 0
+  /** The highest number of a wake so far. Wakes of different ranks arrive in any order. */
+  let highest = 0
+  /** `highest` when a wake last found no wait. Its wait may still be on its way, so each wait that is older than that ends at once. */
+  let unused = 0
 
-  const deliver = (more = 0): void => {
-    wakes += more
-    for (const [key, { reply }] of waiting) {
-      if (wakes === 0 && open.size > 0) return
+  const wake = (number = 0): void => {
+    highest = Math.max(highest, number)
+    const [oldest] = waiting
+    if (oldest === undefined) unused = highest
+    else {
+      const [key, { reply }] = oldest
       waiting.delete(key)
-      reply(wakes > 0 ? keeper.endings : undefined)
-      wakes = Math.max(0, wakes - 1)
+      reply(keeper.endings)
     }
   }
-  const wake = (): void => deliver(1)
   const end = (rank: number): void => {
     open.delete(rank)
-    deliver()
+    if (open.size > 0) return
+    for (const { reply } of waiting.values()) reply()
+    waiting.clear()
   }
   return {
     ...createChanges(words, new Map<number, Item>(), wake),
     has: (rank) => holderOf(words) === rank,
-    wake,
+    wake: (_rank, number: number) => wake(number),
     end,
     /**
      * Waits for a change. Resolves with the ranks that have ended; with undefined when nothing will change any more.
      * @param known so many ranks had ended, as far as this one had heard
      * @param number of the wait, among those of this rank
      */
-    wait: (rank, known: number, number: number) =>
+    wait: (rank, known: number, number: number, afterWake: number) =>
       new Promise<Endings | undefined>((reply) => {
         // A rank that has ended may have changed something and woken nobody.
-        if (known !== keeper.endings.count) return reply(keeper.endings)
-        waiting.set(`${rank} ${number}`, { rank, reply })
-        deliver()
+        if (known !== keeper.endings.count || afterWake < unused) reply(keeper.endings)
+        else if (open.size === 0) reply(undefined)
+        else waiting.set(`${rank} ${number}`, { rank, reply })
       }),
     /** The rank does not wait any more. If it was woken meanwhile, another one is. */
     giveUp(rank, number: number) {
@@ -220,7 +240,6 @@ function keep(members: readonly number[], keeper: Keeper): Kept {
     },
     ended: () => keeper.endings,
     left(rank) {
-      // It may have changed something and woken nobody.
       for (const each of waiting.values()) if (each.rank !== rank) each.reply(keeper.endings)
       waiting.clear()
       end(rank)

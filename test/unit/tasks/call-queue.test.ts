@@ -53,9 +53,9 @@ describe('the queue of calls that a pool shares with its ranks', () => {
         const call = tasks.task.run([large(round)], { signal: controller.signal }).catch(codeOf)
         expect(rooms.values, `in round ${round}`).to.have.property('size', 1)
         end(rank, controller)
-        dealer.died(rank, 'has ended')
         await call
         expect([rooms.values.size, queue.size, queue.isFull]).to.deep.equal([0, 0, false])
+        dealer.died(rank, 'has ended')
       }
     })
 
