@@ -3,6 +3,7 @@ import { Random } from '../support/random.ts'
 import { generate } from './generate.ts'
 import { MEMORY_LENGTHS, runOverMemory } from './over-memory.ts'
 import { PROCESS_LENGTHS, runOverProcesses } from './over-processes.ts'
+import { runPool } from './pools.ts'
 import type { Program } from './program.ts'
 
 /** `npm run chaos` is the long form of this. */
@@ -36,5 +37,14 @@ describe('random programs see nothing but what MPI allows, and are stuck exactly
       const program: Program = generate(seed, { ranks: 6, steps: 20, lengths: PROCESS_LENGTHS, deaths: true })
       const { problem } = await runOverProcesses(program, transport)
       expect(problem, `npm run chaos -- --program ${seed} --over ${transport}`).to.equal(undefined)
+    })
+})
+
+describe('random calls and maps keep the promises of a pool @more', function () {
+  this.timeout(120_000)
+
+  for (let seed = 1; seed <= 8; seed++)
+    it(`with the settings of seed ${seed}`, async () => {
+      expect(await runPool(seed), `npm run chaos -- --over pool --seed ${seed}`).to.equal(undefined)
     })
 })

@@ -6,6 +6,7 @@ import { generate } from './generate.ts'
 import { runInterrupted } from './interruptions.ts'
 import { MEMORY_LENGTHS, runOverMemory, type Report } from './over-memory.ts'
 import { PROCESS_LENGTHS, runOverProcesses } from './over-processes.ts'
+import { runPool } from './pools.ts'
 import { programText, type Program } from './program.ts'
 import { shrink } from './shrink.ts'
 
@@ -15,6 +16,7 @@ const USAGE = `npm run chaos -- [options]
   --seed S        of the whole run (random)
   --over WAYS     memory: all ranks in this process; shm, zmq, lines: real ones (memory,shm,zmq,lines)
                   resume: interrupts jobs that go on from saved state
+                  pool: random calls and maps on pools with random settings
   --program N     only the program of this seed, as a failure names it
   --repeats N     so many times (1)
   --show          prints the program
@@ -66,7 +68,8 @@ async function main(): Promise<boolean> {
     process.stdout.write(USAGE)
     return true
   }
-  if (values.over === 'resume') return await interruptAll(Number(values.seed), Number(values.minutes))
+  if (values.over === 'resume' || values.over === 'pool')
+    return await runSeries(values.over, Number(values.seed), Number(values.minutes))
   const ways = values.over.split(',').map((name) => {
     const way = WAYS.find((known) => known === name)
     if (way === undefined) throw new RangeError(`--over ${name}: legal are ${WAYS.join(', ')}`)
@@ -77,18 +80,25 @@ async function main(): Promise<boolean> {
   return await search(Number(values.seed), ways, Number(values.minutes))
 }
 
-async function interruptAll(first: number, minutes: number): Promise<boolean> {
+/** Jobs that check themselves, and what it means if they find nothing. */
+const SERIES = {
+  resume: { runJob: runInterrupted, success: 'interrupted jobs had the results of undisturbed ones' },
+  pool: { runJob: runPool, success: 'pools have kept their promises' },
+}
+
+async function runSeries(name: keyof typeof SERIES, first: number, minutes: number): Promise<boolean> {
+  const { runJob, success } = SERIES[name]
   const end = performance.now() + minutes * 60_000
   let jobs = 0
   for (let seed = first; performance.now() < end; seed++) {
-    const problem = await runInterrupted(seed)
+    const problem = await runJob(seed)
     if (problem !== undefined) {
-      say(`FAILED: ${problem}\nagain: npm run chaos -- --over resume --seed ${seed}`)
+      say(`FAILED: ${problem}\nagain: npm run chaos -- --over ${name} --seed ${seed}`)
       return false
     }
     jobs++
   }
-  say(`${jobs} interrupted jobs had the results of undisturbed ones`)
+  say(`${jobs} ${success}`)
   return true
 }
 

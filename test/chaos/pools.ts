@@ -1,0 +1,29 @@
+/** Runs `pool-program.ts` as a job, which must also end by itself and leave nothing behind. */
+import { mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { fileURLToPath } from 'node:url'
+import { program, zmpirun } from '../support/zmpirun.ts'
+
+const PROGRAM = fileURLToPath(new URL('pool-program.js', import.meta.url))
+
+const AS_ON_MACOS = { NODE_OPTIONS: `--require=${JSON.stringify(program('other-system.cjs'))}` }
+
+/** Returns what went wrong, or undefined. One seed in four uses `pool` instead of `startPool`, and one in three has no shared memory. */
+export async function runPool(seed: number): Promise<string | undefined> {
+  const directory = mkdtempSync(join(tmpdir(), 'zmpi-pools-'))
+  const [kind, ranks] = seed % 4 === 0 ? ['job', 1 + ((seed / 4) % 4)] : ['started', 1]
+  const env = { STARTS: join(directory, 'starts'), ...(seed % 3 === 0 && AS_ON_MACOS) }
+  const options = { env, timeout: 100_000 }
+  try {
+    const { code, stdout, stderr } = await zmpirun(['-n', String(ranks), PROGRAM, String(seed), kind], options)
+    const hasWarning = /\(node:\d+\)/.test(stderr)
+    return code === 0 && /^(\[0\] )?well\n$/.test(stdout) && !hasWarning
+      ? undefined
+      : `status ${code}\n${stdout}${stderr}`
+  } catch (error) {
+    return String(error)
+  } finally {
+    rmSync(directory, { recursive: true })
+  }
+}
