@@ -165,13 +165,32 @@ type SharingRanks = Awaited<ReturnType<typeof share>>['members']
 
 export const keeper = new Keeper((text) => process.stderr.write(`zmpi: rank ${world.rank}: ${text}\n`))
 
-/** Returns a function that calls a method of the Keeper, `create` first. */
-export function askerOf({ name, ranks }: SharingRanks) {
-  return async (method: string, ...values: unknown[]): Promise<unknown> => {
-    const request = { name, method, values }
-    if (ranks.length > 1 || name.startsWith('pool')) return session.ask(request)
-    return new Promise((resolve) => keeper.handle(world.rank, structuredClone(request), resolve))
-  }
+/** A started pool keeps such a state for ever, because a new rank may need it. */
+const isOfPool = ({ name }: SharingRanks): boolean => name.startsWith('pool')
+
+async function askKeeper(members: SharingRanks, method: string, ...values: unknown[]): Promise<unknown> {
+  const request = { name: members.name, method, values }
+  if (members.ranks.length > 1 || isOfPool(members)) return session.ask(request)
+  return new Promise((resolve) => keeper.handle(world.rank, structuredClone(request), resolve))
+}
+
+/** The file with the items of a queue, while this rank has it open. */
+interface ItemFile {
+  file: number | undefined
+}
+
+/** Frees the states that the program cannot reach any more. It holds no function, which could keep its state reachable. */
+const forgotten = new FinalizationRegistry<readonly [SharingRanks, ItemFile | undefined]>(([members, items]) => {
+  closeFile(items?.file)
+  // The communication of this rank may have ended.
+  if (!isOfPool(members)) askKeeper(members, 'free').catch(() => {})
+})
+
+/** Returns a function that calls a method of the Keeper, `create` first. The state lives as long as a rank has that function. */
+export function askerOf(members: SharingRanks, items?: ItemFile) {
+  const ask = (method: string, ...values: unknown[]): Promise<unknown> => askKeeper(members, method, ...values)
+  forgotten.register(ask, [members, items])
+  return ask
 }
 
 /** Milliseconds after which the program's timers and sockets have a turn, though no call had to wait. */
@@ -192,12 +211,12 @@ export async function create(kind: 'counter' | 'lock' | 'queue', communicator: C
   const hasFile = kind === 'queue'
   const shared = await share(`${kind}(${argument})`, communicator, { hasWords: true, hasFile })
   const isInMemory = shared.words !== undefined && (!hasFile || shared.file !== undefined)
-  let file = isInMemory ? shared.file : closeFile(shared.file)
+  const items: ItemFile = { file: isInMemory ? shared.file : closeFile(shared.file) }
   const { words = [], mutex } = (isInMemory && shared.words) || { mutex: undefined }
-  const ask = askerOf(shared.members)
+  const ask = askerOf(shared.members, items)
   void ask('create', shared.members.ranks)
   const wake = (number: number): void => queueMicrotask(() => void ask('wake', number))
-  const changes = createChanges(words as unknown as Words, recordsIn(file as number), wake)
+  const changes = createChanges(words as unknown as Words, recordsIn(items.file as number), wake)
   /** Ranks that have ended, as far as this one has heard. */
   let endings = NO_ENDINGS
   /** Asks which ranks have ended. Resolves with true if there are more than this one knew of. */
@@ -230,7 +249,7 @@ export async function create(kind: 'counter' | 'lock' | 'queue', communicator: C
       if (isWaiting) site ??= new Error()
       await giveTurn()
       if (!isWaiting) return result as T
-      if (isOver) return (file = closeFile(file)) as T
+      if (isOver) return (items.file = closeFile(items.file)) as T
       const number = waits++
       const changed = ask('wait', count, number, result.afterWake) as Promise<Endings | undefined>
       // `--stats` and `--trace` listen.

@@ -142,7 +142,8 @@ export interface Endings {
 export const NO_ENDINGS: Endings = { count: 0, gone: [] }
 
 export class Keeper {
-  readonly #kept = new Map<string, Kept>()
+  /** Each state, and the ranks that may still use it. */
+  readonly #kept = new Map<string, { readonly state: Kept; readonly users: Set<number> }>()
   #endings = NO_ENDINGS
   /** Warns in 5 s, unless the timer is cleared before. */
   readonly warnLater: (text: string) => NodeJS.Timeout
@@ -157,18 +158,30 @@ export class Keeper {
 
   handle(rank: number, { name, method, values }: StateRequest, reply: (answer: unknown) => void): void {
     if (name === '') return this.left(rank)
-    if (!this.#kept.has(name)) {
+    if (method === 'free') this.#free(name, rank)
+    else if (method === 'create' && !this.#kept.has(name)) {
       const [members, type, length] = values as [readonly number[], string | undefined, number]
-      this.#kept.set(name, type === undefined ? keep(members, this) : keepArray(members, type, length))
+      const users = members.filter((member) => !this.#endings.gone.includes(member))
+      const state = type === undefined ? keep(users, this) : keepArray(type, length)
+      this.#kept.set(name, { state, users: new Set(users) })
     }
-    void Promise.resolve(this.#kept.get(name)?.[method]?.(rank, ...(values as never[]))).then(reply)
+    void Promise.resolve(this.#kept.get(name)?.state[method]?.(rank, ...(values as never[]))).then(reply)
+  }
+
+  /** The rank does not use the state any more. */
+  #free(name: string, rank: number): void {
+    const { users } = this.#kept.get(name) ?? {}
+    if (users?.delete(rank) === true && users.size === 0) this.#kept.delete(name)
   }
 
   left(rank: number): void {
     const { count, gone } = this.#endings
     if (gone.includes(rank)) return
     this.#endings = { count: count + 1, gone: [...gone, rank] }
-    for (const { left } of this.#kept.values()) left?.(rank)
+    for (const [name, { state }] of this.#kept) {
+      state['left']?.(rank)
+      this.#free(name, rank)
+    }
   }
 
   /**
@@ -178,7 +191,8 @@ export class Keeper {
   forgetEnded(shared: readonly Words[]): void {
     const { count, gone } = this.#endings
     const hasLock = (rank: number): boolean =>
-      shared.some((words) => holderOf(words) === rank) || [...this.#kept.values()].some(({ has }) => has?.(rank))
+      shared.some((words) => holderOf(words) === rank) ||
+      [...this.#kept.values()].some(({ state: { has } }) => has?.(rank))
     this.#endings = { count, gone: gone.filter(hasLock) }
   }
 }
@@ -191,7 +205,7 @@ interface KeptWait {
 function keep(members: readonly number[], keeper: Keeper): Kept {
   const words = { 0: 0, 1: 0, 2: 0, 3: 0 }
   /** Ranks that may still put items. */
-  const open = new Set(members.filter((rank) => !keeper.endings.gone.includes(rank)))
+  const open = new Set(members)
   /** By their ranks and numbers, the oldest first. */
   const waiting = new Map<string, KeptWait>()
   /** The highest number of a wake so far. Wakes of different ranks arrive in any order. */
@@ -247,14 +261,9 @@ function keep(members: readonly number[], keeper: Keeper): Kept {
   }
 }
 
-/** A remote array, until no rank has it any more. */
-function keepArray(members: readonly number[], type: string, length: number): Kept {
+function keepArray(type: string, length: number): Kept {
   const Type = Reflect.get(globalThis, type) as new (length: number | ArrayBuffer) => TypedArray
-  const holders = new Set(members)
-  let changes = createArrayChanges(new Type(length))
-  const end = (rank: number): void => {
-    if (holders.delete(rank) && holders.size === 0) changes = createArrayChanges(new Type(0))
-  }
+  const changes = createArrayChanges(new Type(length))
   /** @param path a file for the answer, see Enclosure */
   const make =
     (how: ArrayChange) =>
@@ -263,5 +272,5 @@ function keepArray(members: readonly number[], type: string, length: number): Ke
       const { buffer } = changes[how](start, (count ?? new Type((bytes as Uint8Array<ArrayBuffer>).buffer)) as never)
       return { pieces: [new Uint8Array(buffer)], path }
     }
-  return { get: make('get'), put: make('put'), add: make('add'), swap: make('swap'), end, left: end }
+  return { get: make('get'), put: make('put'), add: make('add'), swap: make('swap') }
 }

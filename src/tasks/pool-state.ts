@@ -73,8 +73,9 @@ export class PoolState {
 
   handle(id: number, request: StateRequest, answer: (content: unknown) => void): void {
     if (request.name === '') return this.left(id)
-    // A queue is over when every rank has ended it, whichever process it was.
-    this.#keeper.handle(request.method === 'end' ? id % this.#size : id, request, answer)
+    // A queue is over when every rank has ended it, whichever process it was. The users of a state are ranks, too.
+    const isOfRank = request.method === 'end' || request.method === 'free'
+    this.#keeper.handle(isOfRank ? id % this.#size : id, request, answer)
   }
 
   /** A process has ended. */

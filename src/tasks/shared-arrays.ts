@@ -124,7 +124,6 @@ async function shareElements<A extends TypedArray>(
     )
   const ask = askerOf(members)
   void ask('create', members.ranks, type.name, length)
-  unreachable.register(ask, () => askerOf(members)('end').catch(() => {}))
   const change: Access<A>['change'] = async (how, start, what) => {
     const exchange = (typeof what === 'number' ? what : what.length) * size < LARGE ? undefined : createFile()
     const path = exchange?.offer.path

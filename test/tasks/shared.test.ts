@@ -34,6 +34,19 @@ describe('shared state', function () {
       expect([stderr, stdout, code]).to.deep.equal(['', 'all as expected\n', 0])
     })
 
+  for (const [place, options] of [
+    ['ranks that share memory', ''],
+    ['ranks that share none', WITHOUT_MEMORY.NODE_OPTIONS],
+  ] as const)
+    it(`frees what the program has forgotten, on ${place} @more`, async () => {
+      const env = { NODE_OPTIONS: `--expose-gc ${options}` }
+      const { stdout, stderr, code } = await zmpirun(['-n', '2', '--no-label', program('forgets.ts')], {
+        env,
+        timeout: 50_000,
+      })
+      expect([stderr, stdout, code]).to.deep.equal(['', 'done\n', 0])
+    })
+
   it('keeps what a killed rank has added to a remote array @more', async () => {
     const { stdout, code } = await zmpirun(['-n', '3', '--no-label', program('killed-adding.ts')])
     expect([stdout, code]).to.deep.equal(['whole numbers\n', 0])

@@ -51,9 +51,20 @@ describe('the keeper of shared state', () => {
     ask(1, 'lock', 'acquire', [])
     const inMemory = { 0: 0, 1: 0, 2: 0, 3: 0 }
     createChanges(inMemory, new Map(), () => {}).acquire(2, [])
-    for (const rank of [0, 1, 2, 3]) keeper.left(rank)
+    for (const rank of [1, 2, 3]) keeper.left(rank)
     keeper.forgetEnded([inMemory])
-    expect(keeper.endings).to.deep.equal({ count: 4, gone: [1, 2] })
+    expect(keeper.endings).to.deep.equal({ count: 3, gone: [1, 2] })
+  })
+
+  it('keeps a state until each rank has freed it or has ended', async () => {
+    ask(0, 'lock', 'add', [], 5)
+    ask(0, 'lock', 'free')
+    ask(1, 'lock', 'get')
+    keeper.left(1)
+    ask(1, 'lock', 'free')
+    ask(1, 'lock', 'get')
+    await setImmediate()
+    expect(answers.map(([, answer]) => answer)).to.deep.equal([0, undefined, 5, undefined, undefined])
   })
 
   it('wakes a rank whose wait begins after the item has come', async () => {
