@@ -36,11 +36,11 @@ export function shareWithPool(id: number, isReplacement: boolean): void {
       const text = `rank ${world.rank} calls ${call} where another rank of the pool has called ${other}`
       throw new Error(`${text}; let the module make them when it is loaded, in the same order on every rank`)
     }
-    // The pool's process cannot keep an array for another host. The first ranks can make it, if they are all on that host.
-    if (isSpread && parts.bytes !== undefined) {
+    // The pool's process cannot keep a shared array for another host. The first ranks can make it, if they are all on that host.
+    if (isSpread && call.startsWith('sharedArray')) {
       if (!isReplacement || world.size === 1) return undefined
       throw new Error(
-        `a new rank cannot get ${call} from a pool on another host; start the pool on the host of its ranks`,
+        `a new rank cannot get ${call} from a pool on another host; start the pool on the host of its ranks, or use remoteArray`,
       )
     }
     const members = { name: `pool ${wish.number}`, ranks: Array.from({ length: world.size }, (_, rank) => rank) }

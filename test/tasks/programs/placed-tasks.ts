@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs'
 import { setTimeout as pause } from 'node:timers/promises'
 import { world } from 'zmpi'
-import { counter, sharedArray } from 'zmpi/shared'
+import { counter, remoteArray, sharedArray } from 'zmpi/shared'
 
 /** What the launcher has given this process. It takes a moment, so calls spread over the ranks. */
 export async function surroundings(): Promise<{ rank: number; pid: number; facts: readonly unknown[] }> {
@@ -18,6 +18,9 @@ export async function surroundings(): Promise<{ rank: number; pid: number; facts
 
 const numbers = await counter()
 export const next = (): Promise<number> => numbers.add()
+
+const totals = await remoteArray(Int32Array, 1)
+export const total = async (): Promise<number | undefined> => (await totals.add(Int32Array.of(1)))[0]
 
 const sum = process.env['HAS_ARRAY'] === undefined ? new Int32Array(1) : await sharedArray(Int32Array, 1)
 export const add = (): Promise<number> => pause(20, Atomics.add(sum, 0, 1))

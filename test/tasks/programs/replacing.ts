@@ -64,8 +64,10 @@ const rules: Record<string, () => Promise<void>> = {
     await using pool = await start({ launcher: 'local', output: 'capture' })
     rmSync(hostfile)
     const before = await times(20, pool.tasks.next)
+    await times(20, pool.tasks.total)
     await checkReplacements(pool)
     equal(new Set([...before, ...(await times(20, pool.tasks.next))]).size, 40)
+    equal(await pool.tasks.total(), 20)
   },
 
   async array() {
