@@ -5,8 +5,10 @@ import { program as launched, zmpirun } from '../support/zmpirun.ts'
 const program = (name: string): string =>
   fileURLToPath(new URL(`../../../test/tasks/programs/${name}`, import.meta.url))
 
-/** Ranks of several hosts, or on a Mac, have no common memory. */
+/** Ranks on a Mac have no common memory. Nor have those of several hosts, but they have files for large requests. */
 const WITHOUT_MEMORY = { NODE_OPTIONS: `--require=${JSON.stringify(launched('other-system.cjs'))}` }
+const ON_HOSTS = { NODE_OPTIONS: `--require=${JSON.stringify(program('own-host.cjs'))}` }
+const optionsFor = (hosts: readonly string[]) => ({ env: hosts.length > 0 ? ON_HOSTS : {} })
 
 describe('shared state', function () {
   this.timeout(60_000)
@@ -14,6 +16,15 @@ describe('shared state', function () {
   for (const size of [1, 2, 4])
     it(`keeps what its documentation promises, on ${size}${size === 2 ? '' : ' @more'}`, async () => {
       const { stdout, stderr, code } = await zmpirun(['-n', String(size), '--no-label', program('shared.ts')])
+      expect([stderr, stdout, code]).to.deep.equal(['', 'shared\n', 0])
+    })
+
+  for (const [place, where, env] of [
+    ['a Mac', ['-n', '3'], WITHOUT_MEMORY],
+    ['several hosts', ['--launcher', 'local', '-H', 'h1:1,h2:2'], ON_HOSTS],
+  ] as const)
+    it(`keeps what its documentation promises, on ${place} @more`, async () => {
+      const { stdout, stderr, code } = await zmpirun([...where, '--no-label', program('shared.ts'), 'apart'], { env })
       expect([stderr, stdout, code]).to.deep.equal(['', 'shared\n', 0])
     })
 
@@ -54,7 +65,7 @@ describe('shared state', function () {
 
   it('passes items of any type and size between hosts @more', async () => {
     const hosts = ['--launcher', 'local', '-H', 'h1:1,h2:2', '--no-label']
-    const { stdout, stderr, code } = await zmpirun([...hosts, program('large-items.ts')])
+    const { stdout, stderr, code } = await zmpirun([...hosts, program('large-items.ts')], optionsFor(hosts))
     expect([stderr, stdout, code]).to.deep.equal(['', 'all right\n', 0])
   })
 
@@ -70,7 +81,7 @@ describe('shared state', function () {
   ] as const)
     it(`tells that a rank waits for its own lock, on ${size}: ${[way, ...hosts].join(' ')} @more`, async () => {
       const words = ['-n', String(size), '--no-label', ...hosts, program('own-lock.ts'), way.replace(' @more', '')]
-      const { stderr, code } = await zmpirun(words)
+      const { stderr, code } = await zmpirun(words, optionsFor(hosts))
       expect(stderr)
         .to.match(/a lock that this rank has itself/)
         .and.to.match(/own-lock\.ts:\d+/)
@@ -83,7 +94,10 @@ describe('shared state', function () {
     ['two hosts @more', ['--launcher', 'local', '-H', 'h1,h2']],
   ] as const)
     it(`finds the deadlock of a rank that waits with a lock for a rank that wants it, on ${place} @more`, async () => {
-      const { stderr, code } = await zmpirun(['-n', '2', '--no-label', ...hosts, program('own-lock.ts'), 'barrier'])
+      const { stderr, code } = await zmpirun(
+        ['-n', '2', '--no-label', ...hosts, program('own-lock.ts'), 'barrier'],
+        optionsFor(hosts),
+      )
       expect(stderr).to.match(
         /deadlock: [^]*rank 1 has not called barrier\(\) at own-lock\.ts:\d+: rank 1 waits in acquire\(\) of a lock at own-lock\.ts:/,
       )

@@ -2,10 +2,12 @@
 import { deepEqual, equal, ok, rejects, throws } from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { Op, world } from 'zmpi'
-import { type Counter, counter, freeArray, lock, queue, sharedArray } from 'zmpi/shared'
+import { type Counter, counter, freeArray, lock, queue, remoteArray, sharedArray } from 'zmpi/shared'
 
 const { rank, size } = world
 const TIMES = 50
+/** The ranks share no memory. */
+const areApart = process.argv[2] === 'apart'
 
 function compute(milliseconds: number): void {
   for (const end = performance.now() + milliseconds; performance.now() < end;);
@@ -28,17 +30,16 @@ await world.barrier()
 equal(await next.get(), 10 + TIMES * (size - 1) + size / 2)
 
 // A lock keeps others out
-const memory = await sharedArray(Float64Array, 3)
-equal(memory.length, 3)
+const memory = await remoteArray(Float64Array, 1)
 const mutex = await lock()
 for (let i = 0; i < 10; i++)
   await mutex.run(async () => {
-    const [value = 0] = memory
+    const [value = 0] = await memory.get()
     await new Promise((resolve) => setImmediate(resolve))
-    memory[0] = value + 1
+    await memory.put(Float64Array.of(value + 1))
   })
 await world.barrier()
-equal(memory[0], 10 * size)
+equal((await memory.get())[0], 10 * size)
 const release = await mutex.acquire()
 await release()
 await release()
@@ -72,12 +73,16 @@ if (rank === 0) ok(await mutex.tryAcquire())
 await world.barrier()
 
 // Atomics work on shared arrays
-const bits = await sharedArray(Int32Array, 1)
-for (let i = 0; i < 1000; i++) Atomics.add(bits, 0, 1)
-await world.barrier()
-equal(Atomics.load(bits, 0), 1000 * size)
-freeArray(bits)
-equal(bits[0], 0)
+if (areApart) await rejects(sharedArray(Int32Array, 1), /are on several hosts|shared memory needs Linux/)
+else {
+  const bits = await sharedArray(Int32Array, 1)
+  equal(bits.length, 1)
+  for (let i = 0; i < 1000; i++) Atomics.add(bits, 0, 1)
+  await world.barrier()
+  equal(Atomics.load(bits, 0), 1000 * size)
+  freeArray(bits)
+  equal(bits[0], 0)
+}
 throws(() => freeArray(Buffer.from('mine')), /legal: an array of sharedArray/)
 
 // A queue gives each item once, of any type, and is over when all have ended
