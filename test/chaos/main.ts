@@ -68,11 +68,14 @@ async function main(): Promise<boolean> {
     process.stdout.write(USAGE)
     return true
   }
+  for (const name of ['minutes', 'seed', 'program', 'repeats'] as const)
+    if (!(Number(values[name] ?? 0) >= 0))
+      throw new RangeError(`--${name} ${values[name]}: legal is a number from 0 on`)
   if (values.over === 'resume' || values.over === 'pool')
     return await runSeries(values.over, Number(values.seed), Number(values.minutes))
   const ways = values.over.split(',').map((name) => {
     const way = WAYS.find((known) => known === name)
-    if (way === undefined) throw new RangeError(`--over ${name}: legal are ${WAYS.join(', ')}`)
+    if (way === undefined) throw new RangeError(`--over ${name}: legal are ${WAYS.join(', ')}, or resume or pool alone`)
     return way
   })
   if (values.program !== undefined)
