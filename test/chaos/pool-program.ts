@@ -1,6 +1,7 @@
 /**
  * Makes random calls and maps with a pool that has random settings. Then it compares the results, `state` and the starts of all tasks with
- * what docs/tasks.md promises. No check depends on how quick the machine is. Prints `well`, or the settings and each broken promise.
+ * what docs/tasks.md promises. The checks hold for any timing, unless a rank stands still for 5 s.
+ * Prints `well`, or the settings and each broken promise.
  *
  * Arguments: the seed, and `started` for `startPool` or `job` for `pool`.
  */
@@ -9,7 +10,7 @@ import { setImmediate as nextTurn, setTimeout as pause } from 'node:timers/promi
 import { inspect, isDeepStrictEqual } from 'node:util'
 import { pool, startPool, type CallOptions, type MapOptions, type Remotes } from 'zmpi/pool'
 import { Random } from '../support/random.ts'
-import { first, second, WAYS, type Job, type Start } from './pool-tasks.ts'
+import { first, second, WAYS, type Plan, type Start } from './pool-tasks.ts'
 
 type Tasks = typeof import('./pool-tasks.ts')
 type Task = Remotes<Tasks>['first']
@@ -38,16 +39,16 @@ const check = (isKept: boolean, text: string): void => void (isKept || problems.
 const outcomes: Promise<unknown>[] = []
 /** The ids of calls, and of those whose errors say that they have not started. */
 const [calls, unstarted] = [new Set<number>(), new Set<number>()]
-let jobs = 0
+let plans = 0
 let results = 0
 let hasMapEndedEarly = false
 
-function jobOf(isLimited: boolean, trouble: number): Job {
-  const id = jobs++
+function planOf(isLimited: boolean, trouble: number): Plan {
+  const id = plans++
   const way = random.pick(WAYS)
   const time = random.chance(0.05) ? random.pick([12, 30]) : random.pick([0, 0, 0, 0.1, 1, 3])
   const load = random.chance(0.1) ? random.pick([new Uint8Array(200_000).fill(id), new Map([[id, 'rare']])]) : id
-  let end: Job['end'] = 'returns'
+  let end: Plan['end'] = 'returns'
   if (random.chance(trouble)) end = random.pick(['throws', 'returns a function'] as const)
   else if (hasDeaths && random.chance(0.015)) end = random.pick(['exits', 'is killed'] as const)
   // In `pool`, such a task would keep its rank.
@@ -61,32 +62,32 @@ function limitsOf(): CallOptions {
   return random.chance(0.5) ? { timeout } : { signal: AbortSignal.timeout(timeout) }
 }
 
-function checkError(error: unknown, failed: readonly Job[], { signal, timeout }: CallOptions): void {
+function checkError(error: unknown, failed: readonly Plan[], { signal, timeout }: CallOptions): void {
   const { code, message } = error as NodeJS.ErrnoException
   const hasReason =
     (code === 'ERR_BUSY' && settings.queueLimit !== undefined && failed.every(({ id }) => calls.has(id))) ||
     (code === 'ERR_TIMEOUT' && timeout !== undefined) ||
     (code === 'ERR_ABORTED' && (signal?.aborted === true || ending === 'closes')) ||
     (code === 'ERR_RANK_FAILED' && hasDeaths) ||
-    failed.some(({ id, end }) => end === 'throws' && message === `job ${id} has thrown`) ||
+    failed.some(({ id, end }) => end === 'throws' && message === `plan ${id} has thrown`) ||
     failed.some(({ end }) => end === 'returns a function' && message.includes(': result.load is ')) ||
     failed.some(({ load }) => typeof load === 'function' && /: (arguments|item).*\.load is /.test(message))
-  check(hasReason, `job ${failed[0]?.id} has no reason to fail with ${String(error)}`)
+  check(hasReason, `plan ${failed[0]?.id} has no reason to fail with ${String(error)}`)
 }
 
 function call(task: Task): void {
   const limits = limitsOf()
-  const usual = jobOf(Object.keys(limits).length > 0, 0.05)
-  const job = random.chance(0.02) ? { ...usual, load: call } : usual
-  const given = { ...job }
-  calls.add(job.id)
-  const onResult = (result: Job): void => {
+  const usual = planOf(Object.keys(limits).length > 0, 0.05)
+  const plan = random.chance(0.02) ? { ...usual, load: call } : usual
+  const given = { ...plan }
+  calls.add(plan.id)
+  const onResult = (result: Plan): void => {
     results++
-    check(isDeepStrictEqual(result, job), `call ${job.id} has the result of ${result.id}`)
+    check(isDeepStrictEqual(result, plan), `call ${plan.id} has the result of ${result.id}`)
   }
   const onError = (error: Error): void => {
-    checkError(error, [job], limits)
-    if (/was refused|had not started/.test(error.message)) unstarted.add(job.id)
+    checkError(error, [plan], limits)
+    if (/was refused|had not started/.test(error.message)) unstarted.add(plan.id)
   }
   outcomes.push(task.run([given], limits).then(onResult, onError))
   if (settings.copyArguments !== false) given.id = -1
@@ -94,15 +95,15 @@ function call(task: Task): void {
 
 function map(task: Task): void {
   const options = { ...limitsOf(), chunkSize: random.pick([undefined, 1, 4]) }
-  const items = Array.from({ length: random.pick([0, 1, 5, 20]) }, () => jobOf(options.timeout !== undefined, 0.005))
-  async function* slowly(): AsyncGenerator<Job> {
+  const items = Array.from({ length: random.pick([0, 1, 5, 20]) }, () => planOf(options.timeout !== undefined, 0.005))
+  async function* slowly(): AsyncGenerator<Plan> {
     for (const item of items) yield item.id % 3 === 0 ? await pause(1, item) : item
   }
   const source = random.pick([items, items.values(), slowly()])
   const all = random.chance(0.5) ? task.map(source, options) : loop(task, source, options, random.chance(0.3))
-  const onResults = (list: readonly Job[] | undefined): void => {
+  const onResults = (list: readonly Plan[] | undefined): void => {
     if (list === undefined) hasMapEndedEarly = true
-    else check(isDeepStrictEqual(list, items), `the map from job ${items[0]?.id} on has other results`)
+    else check(isDeepStrictEqual(list, items), `the map from plan ${items[0]?.id} on has other results`)
     results += items.length
   }
   const onError = (error: unknown): void => {
@@ -113,8 +114,8 @@ function map(task: Task): void {
 }
 
 /** The results of `completed` in the order of their items. Undefined if the loop has ended early. */
-async function loop(task: Task, items: Iterable<Job> | AsyncIterable<Job>, options: MapOptions, endsEarly: boolean) {
-  const list: Job[] = []
+async function loop(task: Task, items: Iterable<Plan> | AsyncIterable<Plan>, options: MapOptions, endsEarly: boolean) {
+  const list: Plan[] = []
   for await (const { index, value } of task.completed(items, options)) {
     check(list[index] === undefined, `item ${value.id} has two results`)
     list[index] = value
@@ -145,9 +146,13 @@ async function useStartedPool(): Promise<void> {
     const { state } = started
     const { ranks, ready, running, waiting, done, failed } = state
     const all = running + waiting + done + failed
-    const text = `after ${calls.size} calls, ${jobs} jobs and ${results} results, the state is ${inspect(state, { breakLength: Infinity })}`
-    check(Object.values(state).every((count) => count >= 0) && ready <= ranks && all >= calls.size && all <= jobs, text)
-    if (isOver) check(ranks + running + waiting === 0 && (hasMapEndedEarly || (all === jobs && done === results)), text)
+    const text = `after ${calls.size} calls, ${plans} plans and ${results} results, the state is ${inspect(state, { breakLength: Infinity })}`
+    check(
+      Object.values(state).every((count) => count >= 0) && ready <= ranks && all >= calls.size && all <= plans,
+      text,
+    )
+    if (isOver)
+      check(ranks + running + waiting === 0 && (hasMapEndedEarly || (all === plans && done === results)), text)
   }
   for (let count = 0; count < STEPS; count++) {
     await step(started.tasks)
@@ -175,7 +180,7 @@ function checkStarts(starts: readonly Start[]): void {
     runs.set(id, run)
     counts.set(pid, (counts.get(pid) ?? 0) + 1)
     check(running <= concurrency, `a rank has run ${running} tasks at once`)
-    check(run <= (mayRepeat ? 2 : 1), `job ${id} has run ${run} times`)
+    check(run <= (mayRepeat ? 2 : 1), `plan ${id} has run ${run} times`)
     if (mayRepeat || !calls.has(id)) continue
     check(!unstarted.has(id), `call ${id} has started, although its error denies that`)
     const before = latest.get(`${task} ${pid}`) ?? -1

@@ -1,4 +1,4 @@
-/** The tasks of `pool-program.ts`. Each does what its job says, and writes its start into the file `STARTS`. */
+/** The tasks of `pool-program.ts`. Each does what its plan says, and writes its start into the file `STARTS`. */
 import { openSync, writeSync } from 'node:fs'
 import { setTimeout as pause } from 'node:timers/promises'
 import { lock } from 'zmpi/shared'
@@ -11,7 +11,7 @@ export const WAYS = [
   'leaves a timer that computes',
 ] as const
 
-export interface Job {
+export interface Plan {
   id: number
   /** How it spends its milliseconds. */
   readonly way: (typeof WAYS)[number]
@@ -32,30 +32,30 @@ function compute(milliseconds: number): void {
   for (const end = performance.now() + milliseconds; performance.now() < end;);
 }
 
-function finish(job: Job): Job {
+function finish(plan: Plan): Plan {
   running--
   // If all other ranks of `pool` have died, rank 0 runs the tasks. It must live to check the results.
   const mayDie = process.env['CALLER'] !== String(process.pid)
-  if (job.end === 'throws') throw new Error(`job ${job.id} has thrown`)
-  if (job.end === 'exits' && mayDie) process.exit(3)
-  if (job.end === 'is killed' && mayDie) process.kill(process.pid, 'SIGKILL')
-  return job.end === 'returns a function' ? { ...job, load: finish } : job
+  if (plan.end === 'throws') throw new Error(`plan ${plan.id} has thrown`)
+  if (plan.end === 'exits' && mayDie) process.exit(3)
+  if (plan.end === 'is killed' && mayDie) process.kill(process.pid, 'SIGKILL')
+  return plan.end === 'returns a function' ? { ...plan, load: finish } : plan
 }
 
-function run(job: Job, task: string): Job | Promise<Job> {
-  writeSync(file, `${JSON.stringify([job.id, task, process.pid, ++running] satisfies Start)}\n`)
-  if (job.end === 'hangs') return pause(1e9, job)
-  if (job.end === 'loops') compute(Infinity)
-  if (job.way === 'waits') return pause(job.time, job).then(finish)
-  if (job.way === 'waits with a lock') return mutex.run(() => pause(job.time, job).then(finish))
-  if (job.way === 'computes after an await')
-    return Promise.resolve(job.time)
+function run(plan: Plan, task: string): Plan | Promise<Plan> {
+  writeSync(file, `${JSON.stringify([plan.id, task, process.pid, ++running] satisfies Start)}\n`)
+  if (plan.end === 'hangs') return pause(1e9, plan)
+  if (plan.end === 'loops') compute(Infinity)
+  if (plan.way === 'waits') return pause(plan.time, plan).then(finish)
+  if (plan.way === 'waits with a lock') return mutex.run(() => pause(plan.time, plan).then(finish))
+  if (plan.way === 'computes after an await')
+    return Promise.resolve(plan.time)
       .then(compute)
-      .then(() => finish(job))
-  if (job.way === 'computes') compute(job.time)
-  else setTimeout(compute, 0, job.time)
-  return finish(job)
+      .then(() => finish(plan))
+  if (plan.way === 'computes') compute(plan.time)
+  else setTimeout(compute, 0, plan.time)
+  return finish(plan)
 }
 
-export const first = (job: Job): Job | Promise<Job> => run(job, 'first')
-export const second = (job: Job): Job | Promise<Job> => run(job, 'second')
+export const first = (plan: Plan): Plan | Promise<Plan> => run(plan, 'first')
+export const second = (plan: Plan): Plan | Promise<Plan> => run(plan, 'second')
