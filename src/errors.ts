@@ -133,3 +133,9 @@ export function tryWrite(
     done(error ?? undefined)
   })
 }
+
+/** True for the error of an operation that needs a rank which has left. That of an operator which has thrown has a `cause`. */
+export function isDepartureError(error: unknown): error is MpiError {
+  if (!(error instanceof MpiError) || 'cause' in error) return false
+  return error.code === 'ERR_RANK_EXITED' || error.code === 'ERR_RANK_FAILED'
+}

@@ -4,7 +4,7 @@
  *
  * `run` runs a collective there. Methods that may have to wait return a promise, or undefined if there is nothing to wait for.
  */
-import { MpiError } from '../errors.ts'
+import { isDepartureError } from '../errors.ts'
 import { isPromise } from '../globals.ts'
 import type { VectorMemory } from '../vector-memory.ts'
 import { byteLengthOf, type TypedArray } from '../wire/types.ts'
@@ -120,8 +120,7 @@ export async function comes(there: Promise<unknown> | undefined, losses: unknown
     await there
     return true
   } catch (error) {
-    if (!(error instanceof MpiError) || (error.code !== 'ERR_RANK_EXITED' && error.code !== 'ERR_RANK_FAILED'))
-      throw error
+    if (!isDepartureError(error)) throw error
     losses.push(error)
     return false
   }

@@ -22,7 +22,7 @@ import { scatter, scatterInto } from '../collectives/scatter.ts'
 import { Scratch } from '../collectives/scratch.ts'
 import type { Algorithms } from '../collectives/select.ts'
 import type { CollectiveCall, Operation, Signature } from '../collectives/signature.ts'
-import { MpiError } from '../errors.ts'
+import { isDepartureError, MpiError } from '../errors.ts'
 import { isPromise } from '../globals.ts'
 import type { BoardCollectives, Round } from '../p2p/board-collectives.ts'
 import type { Endpoint } from '../p2p/endpoint.ts'
@@ -161,7 +161,9 @@ export class CollectiveCalls {
   /** The call of a channel has begun: its arguments are legal, so it counts. */
   #end<T>(channel: CollectiveChannel, begun: Promise<T>): Promise<T> {
     const { operation, limits, call } = channel
-    const result = this.#count(channel, begun)
+    // Nobody waits for this rank if all ranks read the board, or if all its messages have begun.
+    const hasSteps = !channel.isOnBoard && !channel.mayOverlap
+    const result = this.#count(channel, hasSteps ? begun.catch((error: unknown) => channel.fail(error)) : begun)
     const ended = this.#boardSwitch?.called(operation) === true ? meet(channel, result) : result
     if (limits === undefined) {
       this.#repeatable.set(operation, channel)
@@ -234,6 +236,8 @@ class CollectiveChannel implements Channel, Round {
   again: Channel['again'] = undefined
   limits: Limits | undefined = undefined
   site: CallSite | undefined = undefined
+  /** The error of a call that has failed because a rank has left. Then no further message belongs to it. */
+  #failure: MpiError | undefined = undefined
   readonly #endpoint: Endpoint
   readonly #group: Group
   readonly #boardSwitch: BoardSwitch | undefined
@@ -265,7 +269,18 @@ class CollectiveChannel implements Channel, Round {
     return this.#boardSwitch?.board
   }
 
+  /** Throws the error of this call. If a rank has left, the others must know that this one does not finish its steps. */
+  fail(error: unknown): never {
+    if (this.#failure === undefined && isDepartureError(error)) {
+      this.#failure = error
+      const lost = this.scope.processOf(error.peer ?? this.rank)
+      this.#endpoint.failedCalls.failedHere(this.context, this.call, this.#group.processes, lost)
+    }
+    throw error
+  }
+
   send(value: unknown, destination: number): Promise<void> {
+    if (this.#failure !== undefined) return Promise.reject(this.#failure)
     const sent = this.#endpoint.send(
       this.#group.processOf(destination),
       this.context,
@@ -290,6 +305,7 @@ class CollectiveChannel implements Channel, Round {
   }
 
   #receive(source: number, target: TypedArray | undefined): Promise<unknown> {
+    if (this.#failure !== undefined) return Promise.reject(this.#failure)
     const receive = new PostedReceive(
       this.context,
       this.#group.processOf(source),

@@ -219,6 +219,12 @@ export class Connection {
     this.#send(Kind.mismatch, 0, 0, 0, flags, body.length, body, context, call)
   }
 
+  /** Tells that call number `call` of a context has failed here, because the process `lost` has left as the text says. */
+  callFailed(context: number, call: number, lost: number, text: string): void {
+    const body = Buffer.from(text)
+    this.#send(Kind.failed, lost, 0, 0, 0, body.length, body, context, call)
+  }
+
   #send(
     kind: Kind,
     id: number,

@@ -7,7 +7,7 @@
  */
 import { MpiError } from '../errors.ts'
 import { FLAG_NOTICE, type Header } from '../wire/header.ts'
-import type { Body } from '../wire/body.ts'
+import { textOf, type Body } from '../wire/body.ts'
 import type { Arrival } from './arrival.ts'
 import type { Scope } from './operation.ts'
 import type { PostedReceive } from './receive.ts'
@@ -146,7 +146,7 @@ export class Disagreement {
 
   packet(peer: Correspondent, header: Header, body: Body): void {
     const { context, tag: call, flags } = header
-    const text = Buffer.from(body.bytes.subarray(body.offset, body.offset + header.bytes)).toString('utf8')
+    const text = textOf(body, header.bytes)
     if (flags === FLAG_NOTICE) this.#fail(context, call, text)
     else this.#conclude(context, call, peer.rank, text)
   }

@@ -17,7 +17,8 @@ import type { Arrival } from './arrival.ts'
 import { creditOf } from './connection.ts'
 import { Delivery } from './delivery.ts'
 import { Disagreement } from './disagreement.ts'
-import { departedText, describeWaiting, endedError, CallSites, captureCallSite } from './operation.ts'
+import { FailedCalls } from './failed-calls.ts'
+import { causeOfLoss, departedText, describeWaiting, endedError, CallSites, captureCallSite } from './operation.ts'
 import type { Departure, CallSite, Cause, Scope } from './operation.ts'
 import { Inbox } from './inbox.ts'
 import { BoardCollectives } from './board-collectives.ts'
@@ -49,6 +50,7 @@ export class Endpoint implements Receiver {
   isInUse = false
   readonly sites: CallSites
   readonly disagreement: Disagreement
+  readonly failedCalls: FailedCalls
   readonly codec = new Codec()
   readonly peers: Peers
   readonly inbox: Inbox
@@ -85,6 +87,7 @@ export class Endpoint implements Receiver {
     this.size = size
     this.clock = open.clock
     this.disagreement = new Disagreement(rank, peer, (context, call) => this.inbox.withdraw(context, call), outstanding)
+    this.failedCalls = new FailedCalls(rank, peer, (process, context, call) => this.#callFailed(process, context, call))
     this.sites = new CallSites(this.disagreement.collectives)
     this.#transport = transport
     this.#outstanding = outstanding
@@ -92,7 +95,7 @@ export class Endpoint implements Receiver {
     this.#onLost = onLost
     this.#firstContact = new FirstContact(transport)
     this.#delivery = new Delivery(this.codec, outstanding, this.disagreement)
-    this.inbox = new Inbox(peer, outstanding, this.disagreement, this.#delivery)
+    this.inbox = new Inbox(peer, outstanding, this.disagreement, this.failedCalls, this.#delivery)
     this.peers = new Peers({
       transport,
       windowBytes,
@@ -100,6 +103,7 @@ export class Endpoint implements Receiver {
       header: Object.assign(new Header(), { job, source: rank }),
       messages: this.inbox,
       disagreement: this.disagreement,
+      failedCalls: this.failedCalls,
       open,
       sites: this.sites,
       outstanding,
@@ -159,6 +163,7 @@ export class Endpoint implements Receiver {
     if (isMatched) return promise
     // This does not poll. So the program can post more receives before their messages arrive, and these need not be queued.
     if (signature === 0) receive.site ??= this.sites.capture(receive.operation, receive.source, receive.tag)
+    else this.#failWithCall(receive, receive.source)
     if (this.#departures.isHopeless(receive)) this.#failHopeless(receive)
     return promise
   }
@@ -292,6 +297,7 @@ export class Endpoint implements Receiver {
     this.isInUse = false
     const error = (waiting: Parameters<Inbox['error']>[0]): Error => this.inbox.error(waiting, cause)
     this.#departures.end = cause
+    this.failedCalls.end()
     this.inbox.abandon(undefined, () => true, error)
     for (const peer of this.peers) peer.abandon(error, error)
     this.#board?.giveUp()
@@ -304,6 +310,7 @@ export class Endpoint implements Receiver {
   async finish(): Promise<void> {
     this.isInUse = false
     this.look()
+    this.failedCalls.end()
     this.inbox.refuseAll()
     this.#outstanding.begin()
     await this.#open.drained()
@@ -458,6 +465,23 @@ export class Endpoint implements Receiver {
     }
     if (receive.source === ANY_SOURCE) setImmediate(fail)
     else fail()
+  }
+
+  /** A collective has failed on a process. If that is this one, the call needs no message any more. */
+  #callFailed(process: number, context: number, call: number): void {
+    const isHere = process === this.rank
+    for (const receive of [...this.inbox.waiting()])
+      if (receive.context === context && receive.tag === call && (isHere || receive.source === process))
+        this.#failWithCall(receive, process)
+    if (isHere) this.inbox.dropCall(context, call)
+  }
+
+  /** Fails a receive of a collective if its call has failed on a process. The error names the rank that has left. */
+  #failWithCall(receive: PostedReceive, process: number): void {
+    const absence = this.failedCalls.absenceOn(process, receive.context, receive.tag)
+    if (absence === undefined || !this.inbox.cancel(receive)) return
+    const peer = receive.scope.rankOf(absence.process)
+    receive.reject(this.inbox.error(receive, { ...causeOfLoss(peer, absence.departure), peer }, this.sites.of(receive)))
   }
 
   #tick(due: number): boolean {

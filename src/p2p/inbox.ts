@@ -2,10 +2,11 @@
 import type { MpiError } from '../errors.ts'
 import type { Body } from '../wire/body.ts'
 import { FLAG_FOLLOWED, FLAG_FREED, FLAG_SYNCHRONOUS, Kind, type Header } from '../wire/header.ts'
-import { matches, type Envelope, type Pattern } from '../wire/types.ts'
+import { ANY_SOURCE, matches, type Envelope, type Pattern } from '../wire/types.ts'
 import { Arrival, keep } from './arrival.ts'
 import type { Delivery } from './delivery.ts'
 import type { Disagreement } from './disagreement.ts'
+import type { FailedCalls } from './failed-calls.ts'
 import { freedMeanwhileError, queuedText, waitText, type Cause, type Scope, type DescribedWait } from './operation.ts'
 import { MatchList } from './matching.ts'
 import type { Peer, PeerMessages } from './peer.ts'
@@ -56,6 +57,7 @@ export class Inbox implements PeerMessages {
   readonly #peer: (rank: number) => Peer
   readonly #outstanding: Outstanding
   readonly #disagreement: Disagreement
+  readonly #failedCalls: FailedCalls
   readonly #delivery: Delivery
   /** Messages that nobody has asked for, in the order of arrival. */
   readonly unexpected = new MatchList<Arrival>(false)
@@ -66,10 +68,17 @@ export class Inbox implements PeerMessages {
   /** True once the script has ended: nobody will post a receive again. */
   #isClosing = false
 
-  constructor(peer: (rank: number) => Peer, outstanding: Outstanding, disagreement: Disagreement, delivery: Delivery) {
+  constructor(
+    peer: (rank: number) => Peer,
+    outstanding: Outstanding,
+    disagreement: Disagreement,
+    failedCalls: FailedCalls,
+    delivery: Delivery,
+  ) {
     this.#peer = peer
     this.#outstanding = outstanding
     this.#disagreement = disagreement
+    this.#failedCalls = failedCalls
     this.#delivery = delivery
   }
 
@@ -137,7 +146,7 @@ export class Inbox implements PeerMessages {
     const receive = this.#posted.take(header)
     const arrival = new Arrival(header, true, undefined)
     arrival.isFollowed = isFollowed
-    const isRefused = receive === undefined && this.#isClosing && !this.#freed.has(arrival.context)
+    const isRefused = receive === undefined && this.#isClosing && !this.#isUnwanted(arrival)
     if (!isRefused) peer.transfers.announced(arrival)
     if (receive !== undefined) peer.transfers.grant(receive, arrival)
     else {
@@ -199,7 +208,14 @@ export class Inbox implements PeerMessages {
     for (const probe of [...this.#probes])
       if (probe.context === context && this.cancel(probe)) probe.reject(freedMeanwhileError(probe, scope))
     this.#freed.add(context, scope.name)
+    this.#failedCalls.forget(context)
     for (const arrival of this.unexpected.forget(context)) this.#drop(arrival)
+  }
+
+  /** A collective has failed here. Drops its messages, which would hold credit and keep their senders waiting. */
+  dropCall(context: number, call: number): void {
+    const pattern = { context, source: ANY_SOURCE, tag: call }
+    for (let arrival; (arrival = this.unexpected.take(pattern)) !== undefined;) this.#drop(arrival)
   }
 
   /** The script has ended: tells the senders of announced messages that nobody will receive them. */
@@ -224,13 +240,17 @@ export class Inbox implements PeerMessages {
   }
 
   #queue(arrival: Arrival): void {
-    if (this.#freed.has(arrival.context)) {
+    if (this.#isUnwanted(arrival)) {
       this.#drop(arrival)
       return
     }
     this.unexpected.add(arrival)
     if (arrival.signature !== 0) this.#disagreement.arrived(arrival)
     for (const probe of this.#probes) if (matches(probe, arrival) && this.cancel(probe)) probe.resolve(arrival)
+  }
+
+  #isUnwanted({ context, tag, signature }: Arrival): boolean {
+    return this.#freed.has(context) || (signature !== 0 && this.#failedCalls.hasFailedHere(context, tag))
   }
 
   /** Nobody will receive this message. Returns its credit, and tells a sender that waits. */
@@ -249,6 +269,9 @@ export class Inbox implements PeerMessages {
     if (arrival.transfer !== undefined) peer.window.owePayload(0, arrival.transfer.received)
     if (announced) peer.window.oweAnnouncement()
     else if (peer.window.oweEager(bytes)) peer.signal(Kind.credit)
-    if (announced || synchronous) peer.signal(Kind.refuse, 0, id, 0, FLAG_FREED)
+    if (!announced && !synchronous) return
+    // The sender of a collective that has failed here may still finish it, as after a small message.
+    if (this.#freed.has(arrival.context)) peer.signal(Kind.refuse, 0, id, 0, FLAG_FREED)
+    else peer.signal(Kind.done, 0, id)
   }
 }

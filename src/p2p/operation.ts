@@ -47,6 +47,8 @@ export interface Cause {
   readonly text: string
   /** The signal's reason, which becomes the error's `cause`. */
   readonly reason?: unknown
+  /** The rank that the error names as its `peer`, if that is not the one for which the operation waits. */
+  readonly peer?: number
 }
 
 /** A captured call stack. Reading it is expensive, so it is read only for an error text. */
@@ -274,7 +276,7 @@ function codeOf({ how }: Departure): MpiErrorCode {
 export function waitText(waiting: DescribedWait, cause: Cause, queued: string, site?: string): MpiError {
   const { scope, tag, operation } = waiting
   const process = 'peer' in waiting ? waiting.peer.rank : waiting.source
-  const peer = process === ANY_SOURCE ? undefined : scope.rankOf(process)
+  const peer = cause.peer ?? (process === ANY_SOURCE ? undefined : scope.rankOf(process))
   const message = `${describeWaiting(waiting, site)} ${cause.text}${queued === '' ? '' : `; ${queued}`}`
   const error = new MpiError(cause.code, message, {
     ...callFacts(operation, scope),

@@ -11,6 +11,7 @@ import { Transfer, halfOf, keep, type Arrival } from './arrival.ts'
 import { Connection, type Connecting } from './connection.ts'
 import type { Delivery } from './delivery.ts'
 import type { Disagreement } from './disagreement.ts'
+import type { FailedCalls } from './failed-calls.ts'
 import { causeOfLoss, type CallSites, type Cause, type Departure } from './operation.ts'
 import type { OpenSends, Outgoing } from './outgoing.ts'
 import { PeerSends } from './peer-sends.ts'
@@ -29,6 +30,7 @@ export interface PeerMessages {
 export interface PeerServices extends Connecting {
   readonly messages: PeerMessages
   readonly disagreement: Disagreement
+  readonly failedCalls: FailedCalls
   readonly open: OpenSends
   readonly sites: CallSites
   readonly outstanding: Outstanding
@@ -42,6 +44,7 @@ export class Peer extends Connection {
   departure: Departure | undefined = undefined
   readonly #messages: PeerMessages
   readonly #disagreement: Disagreement
+  readonly #failedCalls: FailedCalls
   #flushed: (() => void) | undefined = undefined
   #isFlushed = false
   /** The value of `messagesSent` when `flush` was called. */
@@ -51,6 +54,7 @@ export class Peer extends Connection {
     super(rank, services)
     this.#messages = services.messages
     this.#disagreement = services.disagreement
+    this.#failedCalls = services.failedCalls
     this.sends = new PeerSends(this, services.open, services.sites)
     this.transfers = new Transfers(this, services.outstanding, services.delivery)
   }
@@ -145,6 +149,9 @@ export class Peer extends Connection {
         return undefined
       case Kind.mismatch:
         this.#disagreement.packet(this, header, body)
+        return undefined
+      case Kind.failed:
+        this.#failedCalls.packet(this.rank, header, body)
         return undefined
       default:
         return `packet kind ${header.kind} does not belong here`

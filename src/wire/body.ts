@@ -22,6 +22,11 @@ export function ownedBody(bytes: Uint8Array): Body {
   return { bytes, offset: 0, owned: true, memory: undefined }
 }
 
+/** The text in a body of so many bytes. */
+export function textOf({ bytes, offset }: Body, length: number): string {
+  return Buffer.from(bytes.subarray(offset, offset + length)).toString('utf8')
+}
+
 /** Memory with views of its words: the others begin where `bytes` does. */
 export interface Memory {
   readonly bytes: Buffer

@@ -14,7 +14,7 @@ import { byteLengthOf } from './types.ts'
 export const HEADER_BYTES = 64
 export const HEADER_WORDS = HEADER_BYTES / 4
 const MAGIC = 0x5a4d // "ZM"
-export const PROTOCOL_VERSION = 8
+export const PROTOCOL_VERSION = 9
 
 export const Kind = Object.freeze({
   /** A whole message: envelope and payload. */
@@ -55,9 +55,11 @@ export const Kind = Object.freeze({
   pushed: 12,
   /** Between the transports of two ranks: about the line between them, see transport/lines. */
   line: 13,
+  /** Between members of a communicator: collective number `tag` has failed here, because process `id` has left; the body says how. */
+  failed: 14,
 } as const)
 export type Kind = (typeof Kind)[keyof typeof Kind]
-export const LAST_KIND = 13
+export const LAST_KIND = 14
 
 /** Flag: the sender wants `done` as soon as the message is matched. */
 export const FLAG_SYNCHRONOUS = 1

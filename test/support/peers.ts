@@ -1,6 +1,7 @@
 /** The peers of a process that has no endpoint, and what they share. */
 import { Delivery } from '../../src/p2p/delivery.ts'
 import { Disagreement } from '../../src/p2p/disagreement.ts'
+import { FailedCalls } from '../../src/p2p/failed-calls.ts'
 import { OpenSends, SendClock, SendBuffer } from '../../src/p2p/outgoing.ts'
 import { Peers } from '../../src/p2p/peer.ts'
 import { CallSites } from '../../src/p2p/operation.ts'
@@ -29,13 +30,18 @@ export function makePeers(transport: Transport, budgetBytes = 1 << 20): TestPeer
     outstanding,
   )
   const delivery = new Delivery(codec, outstanding, disagreement)
-  const peers = new Peers({
+  const peers: Peers = new Peers({
     transport,
     windowBytes: 1 << 20,
     windowSlots: 16,
     header: new Header(),
     messages: { eager: () => {}, announce: () => undefined, withdrawn: () => {} },
     disagreement,
+    failedCalls: new FailedCalls(
+      0,
+      (rank) => peers.get(rank),
+      () => {},
+    ),
     open,
     sites: new CallSites(new Map()),
     outstanding,

@@ -1,0 +1,151 @@
+/** A collective ends on all living ranks when one has left, and they can go on without it. */
+import { expect } from 'chai'
+import { setImmediate as turn } from 'node:timers/promises'
+import { Op } from '../../src/collectives/op.ts'
+import { OPENING_CALL } from '../../src/comm/board-switch.ts'
+import type { Communicator } from '../../src/comm/communicator.ts'
+import type { MpiError } from '../../src/errors.ts'
+import { adopt } from '../support/adopt.ts'
+import { makeJob, type JobOptions, type TestJob } from '../support/job.ts'
+import { NETWORKS, type OpenNetwork } from '../support/networks.ts'
+import { codeOf } from '../support/on-board.ts'
+import { ranks } from '../support/oracle.ts'
+
+const sumOf = (count: number): number => (count * (count + 1)) / 2
+const filled = (length: number, value: number): Float64Array => new Float64Array(length).fill(value)
+const holds = (array: Float64Array | undefined, value: number): boolean => array?.every((one) => one === value) ?? true
+const isEach = (list: readonly number[] | undefined): boolean => list?.every((one, index) => one === index) ?? true
+
+/** Each call resolves with true if its result is right. `length` is that of its arrays. */
+const CALLS: Readonly<Record<string, (comm: Communicator, length: number) => Promise<boolean>>> = {
+  barrier: (comm) => comm.barrier().then(() => true),
+  broadcast: async (comm, length) => holds(await comm.broadcast(filled(length, comm.rank), 1), 1),
+  broadcastInto: async (comm, length) => {
+    const target = filled(length, comm.rank)
+    await comm.broadcastInto(target, 1)
+    return holds(target, 1)
+  },
+  scatter: async (comm, length) => holds(await comm.scatter(filled(length, comm.rank), 1), 1),
+  gather: async (comm) => isEach(await comm.gather(comm.rank, 1)),
+  allgather: async (comm) => isEach(await comm.allgather(comm.rank)),
+  allgatherInto: async (comm, length) => {
+    const target = filled(length * comm.size, 0)
+    await comm.allgatherInto(target, filled(length, 7))
+    return holds(target, 7)
+  },
+  alltoall: async (comm) => isEach(await comm.alltoall(ranks(comm.size).fill(comm.rank))),
+  alltoallInto: async (comm, length) => {
+    const target = filled(length * comm.size, 0)
+    await comm.alltoallInto(target, filled(length * comm.size, 7))
+    return holds(target, 7)
+  },
+  reduce: async (comm, length) => holds(await comm.reduce(filled(length, comm.rank + 1), Op.sum, 1), sumOf(comm.size)),
+  allreduce: async (comm, length) =>
+    holds(await comm.allreduce(filled(length, comm.rank + 1), Op.sum), sumOf(comm.size)),
+  'allreduce by a function': async (comm) =>
+    (await comm.allreduce(String(comm.rank), (a, b) => `${a}${b}`)) === ranks(comm.size).join(''),
+  reduceScatter: async (comm, length) =>
+    holds(await comm.reduceScatter(filled(length, comm.rank + 1), Op.sum), sumOf(comm.size)),
+  scan: async (comm, length) => holds(await comm.scan(filled(length, comm.rank + 1), Op.sum), sumOf(comm.rank + 1)),
+  duplicate: async (comm) => (await comm.duplicate()).size === comm.size,
+  split: async (comm) => (await comm.split(0))?.size === comm.size,
+}
+
+/** More than the credit. The jobs have no buffer, so a send of such an array waits for its receiver. */
+const LONG = 40_000
+const TIGHT = { windowBytes: 1 << 17, budgetBytes: 0 }
+
+function kill(job: TestJob, victim: number): void {
+  job.endpoints[victim]?.giveUp({ code: 'ERR_ABORTED', text: 'is dead' })
+  for (const endpoint of job.endpoints)
+    if (endpoint.rank !== victim) endpoint.departed(victim, { how: 'failed', detail: 'SIGKILL' })
+}
+
+interface Trial {
+  readonly size: number
+  readonly victim: number
+  /** The victim takes part for so many turns of the event loop. Without a number, it is dead before the call. */
+  readonly turns?: number | undefined
+  readonly prepare?: ((comm: Communicator) => Promise<void>) | undefined
+  readonly options?: JobOptions
+}
+
+/** Makes a call twice. Checks that it ends well on all who live, and that nothing of it is left. */
+async function check(open: OpenNetwork, call: (comm: Communicator) => Promise<boolean>, trial: Trial): Promise<void> {
+  const { size, victim, turns, prepare, options } = trial
+  const job = await makeJob(size, open, { ...TIGHT, ...options })
+  const living = ranks(size).filter((rank) => rank !== victim)
+  const about = JSON.stringify(trial)
+  if (prepare !== undefined) await Promise.all(job.ranks.map(prepare))
+  if (turns === undefined) kill(job, victim)
+  const sums = job.ranks.map(async (comm) => {
+    if (comm.rank === victim) {
+      if (turns === undefined) return []
+      call(comm).catch(() => {})
+      for (let count = 0; count < turns; count++) await turn()
+      kill(job, victim)
+      return []
+    }
+    for (let count = 0; count < 2; count++) {
+      const outcome = await call(comm).catch((error: MpiError) => error)
+      if (typeof outcome === 'boolean') expect(outcome, about).to.equal(true)
+      else {
+        expect(outcome, about).to.include({ code: 'ERR_RANK_FAILED', peer: victim })
+        expect(outcome.message, about).to.include(`rank ${victim} has failed (SIGKILL)`)
+      }
+    }
+    const rest = await comm.subset(living)
+    const all = await rest?.alltoall(living.map(() => 1))
+    return [all?.length]
+  })
+  try {
+    expect((await Promise.all(sums)).flat(), about).to.deep.equal(living.map(() => size - 1))
+  } finally {
+    await job.abandon()
+  }
+}
+
+async function untilOpening(comm: Communicator): Promise<void> {
+  for (let count = 1; count < OPENING_CALL; count++) await comm.barrier()
+}
+
+for (const { name: network, open } of NETWORKS)
+  describe(`a collective whose rank has failed: ${network}`, () => {
+    const isQuick = network === 'memory'
+    for (const [name, call] of Object.entries(CALLS)) {
+      it(`${name} ends on all other ranks, with its result or an error that names the rank${isQuick ? '' : ' @more'}`, async () => {
+        for (const size of isQuick ? [2, 3, 4, 5, 6, 7, 8, 9] : [6])
+          for (const victim of new Set([0, 1, size - 2]))
+            for (const length of size === 6 ? [3, LONG] : [3])
+              for (const turns of [undefined, 1 + victim])
+                await check(open, (comm) => call(comm, length), { size, victim, turns })
+      })
+      if (isQuick)
+        it(`${name} does so on several hosts`, async () => {
+          const options = { hosts: [0, 0, 0, 1, 1, 2, 2] }
+          for (const victim of ranks(7)) await check(open, (comm) => call(comm, 3), { size: 7, victim, options })
+        })
+      if (network === 'shared memory')
+        for (const [when, prepare] of Object.entries({ 'while the board opens': untilOpening, 'on the board': adopt }))
+          it(`${name} does so ${when} @more`, async () => {
+            for (const victim of [1, 2])
+              for (const length of [3, 10 * LONG])
+                for (const turns of [undefined, 1])
+                  await check(open, (comm) => call(comm, length), { size: 5, victim, turns, prepare })
+          })
+    }
+
+    it('holds no credit, however often it is called', async () => {
+      const job = await makeJob(4, open, { windowSlots: 16 })
+      kill(job, 3)
+      await Promise.all(
+        job.ranks.slice(0, 3).map(async (comm) => {
+          for (let count = 0; count < 100; count++) expect(await codeOf(comm.barrier())).to.equal('ERR_RANK_FAILED')
+          await (await comm.subset([0, 1, 2]))?.alltoall([0, 0, 0])
+          const { inbox, isBusy } = job.endpoints[comm.rank] ?? {}
+          expect([inbox?.unexpected.size, isBusy]).to.deep.equal([0, false])
+        }),
+      )
+      await job.abandon()
+    })
+  })
