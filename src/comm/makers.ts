@@ -1,6 +1,6 @@
 /** Makes communicators out of another one. Loaded by the first call that does. */
 import { hostname } from 'node:os'
-import { SENT, type Channel } from '../collectives/channel.ts'
+import { both, SENT, type Channel } from '../collectives/channel.ts'
 import { Op } from '../collectives/op.ts'
 import type { CollectiveCall } from '../collectives/signature.ts'
 import { checkIntegers, refusal, refuse } from '../errors.ts'
@@ -29,10 +29,14 @@ export class Makers {
     this.#make = make
   }
 
+  /** @param reportedCall a function of zmpi that needs the communicator for its steps. Then all living ranks get one, or none does */
   duplicate(reportedCall: string | undefined): Promise<Communicator> {
-    return this.#agree({ operation: 'duplicate', reportedCall }, this.#context).then(
-      (context = 0) => this.#made(this.#context, context, 'duplicate').comm,
-    )
+    const call = { operation: 'duplicate', reportedCall } as const
+    const agreed =
+      reportedCall === undefined
+        ? this.#agree(call, this.#context)
+        : this.#calls.run(call, undefined, (channel) => commit(channel, this.#chooseContext(channel)))
+    return agreed.then((context = 0) => this.#made(this.#context, context, 'duplicate').comm)
   }
 
   split(color: number | undefined, key: number): Promise<Communicator | undefined> {
@@ -129,6 +133,19 @@ export class Makers {
   #made(group: Group, context: number, name: string): Made {
     return this.#make(group, context, `${this.#context.name}.${name}`)
   }
+}
+
+/**
+ * Gives the value of rank 0 to all ranks by a two-phase commit. If another rank dies meanwhile, the call succeeds on all living ranks or on
+ * none. An allreduce may succeed on some only.
+ */
+async function commit<T>(channel: Channel, value: T): Promise<T> {
+  const others = channel.rank === 0 ? Array.from({ length: channel.size - 1 }, (_, index) => index + 1) : [0]
+  // Both sides send first, so a rank that has called another collective notices that.
+  await Promise.all(others.map((rank) => both(channel.send(0, rank), channel.receive(rank))))
+  if (channel.rank > 0) return (await channel.receive(0)) as T
+  await Promise.allSettled(others.map((rank) => channel.send(value, rank)))
+  return value
 }
 
 function checkDistinct(name: string, values: readonly number[], size: number): void {

@@ -135,6 +135,24 @@ for (const { name: network, open } of NETWORKS)
           })
     }
 
+    it('the communicator for the steps of a function is made on all living ranks or on none', async () => {
+      const outcomes = new Set<string>()
+      for (const heard of [[], [0], [0, 1], [0, 1, 2], [1, 2]]) {
+        const job = await makeJob(4, open)
+        // Only some ranks get the messages of rank 3 before they hear of its death.
+        const die = (on: readonly number[]): void => {
+          for (const rank of on) job.endpoints[rank]?.departed(3, { how: 'failed', detail: 'SIGKILL' })
+        }
+        die([0, 1, 2].filter((rank) => !heard.includes(rank)))
+        const codes = job.ranks.map((comm) => codeOf(comm.duplicate({ reportedCall: 'steps()' })))
+        const living = new Set(await Promise.all(codes.slice(0, 3)))
+        expect([...living], `${heard.join()} hear from it`).to.have.length(1)
+        for (const code of living) outcomes.add(code)
+        await job.abandon()
+      }
+      expect([...outcomes]).to.have.members(['ok', 'ERR_RANK_FAILED'])
+    })
+
     it('holds no credit, however often it is called', async () => {
       const job = await makeJob(4, open, { windowSlots: 16 })
       kill(job, 3)

@@ -51,9 +51,12 @@ describe('lines in a task of a started pool', function () {
 describe('an array file', function () {
   this.timeout(120_000)
 
-  it('is the old or the new one, at whatever step a rank dies @more', async () => {
-    const { stdout, stderr } = await zmpirun(['-n', '10', '--no-label', dying], { timeout: 110_000 })
-    expect(stdout).to.equal('whole\n')
-    expect(stderr.split('\n').filter((line) => !/killed by SIGKILL; the job goes on/.test(line))).to.deep.equal([''])
-  })
+  for (const transport of ['auto', 'zmq'])
+    it(`is the old or the new one, at whatever step a rank dies, with --transport ${transport} @more`, async () => {
+      const { stdout, stderr } = await zmpirun(['-n', '10', '--transport', transport, '--no-label', dying], {
+        timeout: 110_000,
+      })
+      expect(stdout).to.equal('whole\n')
+      expect(stderr.split('\n').filter((line) => !/killed by SIGKILL; the job goes on/.test(line))).to.deep.equal([''])
+    })
 })
