@@ -15,6 +15,8 @@ export interface ShareRequest {
   /** `counter()` */
   readonly call: string
   readonly parts: SharedParts
+  /** In a second request: whether the rank has opened all parts. */
+  readonly hasOpened?: boolean
 }
 
 interface Answer {
@@ -23,6 +25,8 @@ interface Answer {
   /** There are ranks on other hosts. */
   readonly isSpread: boolean
   readonly offered: OfferedParts
+  /** Whether the ranks use the parts, or ask the pool's process for each change. The first rank that has tried them decides. */
+  readonly isInMemory: boolean | undefined
 }
 
 /** Called on a rank. From now on, what it shares on `world` is the pool's. */
@@ -44,8 +48,25 @@ export function shareWithPool(id: number, isReplacement: boolean): void {
       )
     }
     const members = { name: `pool ${wish.number}`, ranks: Array.from({ length: world.size }, (_, rank) => rank) }
-    return { members, isSpread, ...openParts(offered, parts.bytes) }
+    const { file, memory, words } = openParts(offered, parts.bytes)
+    const hasOpened = hasAll(parts, { file, memory, words })
+    const { isInMemory } = (await session.ask({ ...wish, hasOpened })) as Answer
+    if (isInMemory && !hasOpened) {
+      closeFile(file)
+      const text = `rank ${world.rank} cannot open the memory of ${call}, which other ranks of the pool use`
+      throw new Error(
+        `${text}; next: if the program changes its user, do that before startPool(); else raise ulimit -n`,
+      )
+    }
+    return { members, isSpread, file, memory, words: isInMemory ? words : undefined }
   }
+}
+
+function hasAll(
+  { hasWords, hasFile, bytes = 0 }: SharedParts,
+  { file, memory, words }: ReturnType<typeof openParts>,
+): boolean {
+  return (!hasWords || words !== undefined) && (!hasFile || file !== undefined) && (bytes === 0 || memory !== undefined)
 }
 
 /** In the pool's process. */
@@ -53,7 +74,7 @@ export class PoolState {
   readonly #isSpread: boolean
   readonly #size: number
   readonly #keeper: Keeper
-  readonly #made: ({ readonly call: string } & ReturnType<typeof offerParts>)[] = []
+  readonly #made: ({ readonly call: string; isInMemory?: boolean | undefined } & ReturnType<typeof offerParts>)[] = []
 
   /** @param isSpread the ranks are on several hosts, which cannot share memory */
   constructor(isSpread: boolean, size: number, warn: (text: string) => void) {
@@ -62,13 +83,14 @@ export class PoolState {
     this.#keeper = new Keeper(warn)
   }
 
-  share({ number, call, parts }: ShareRequest): Answer {
+  share({ number, call, parts, hasOpened }: ShareRequest): Answer {
     const isSpread = this.#isSpread
     const made = (this.#made[number] ??= { call, ...offerParts(isSpread ? {} : parts) })
+    const isInMemory = (made.isInMemory ??= hasOpened)
     const { offer, place } = made.offered
     // Items of a queue may have overwritten its first bytes. But this process, which has it open, lives.
     const offered = { place, offer: offer && { ...offer, content: '' } }
-    return { isSpread, offered, ...(made.call === call ? {} : { other: made.call }) }
+    return { isSpread, offered, isInMemory, ...(made.call === call ? {} : { other: made.call }) }
   }
 
   handle(id: number, request: StateRequest, answer: (content: unknown) => void): void {

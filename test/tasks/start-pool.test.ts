@@ -150,6 +150,26 @@ describe('a pool that a program starts', function () {
       expect([await ended, await stdout], (await stderr).slice(-2000)).to.deep.equal([0, 'done\n'])
     })
 
+  const shutOut = () => ({
+    SHUT_OUT: join(directory, 'marker'),
+    NODE_OPTIONS: `--require=${JSON.stringify(program('../../../../test/tasks/programs/shut-out.cjs'))}`,
+  })
+
+  it('keeps its counter for new ranks, if the first rank could not open its memory @more', async () => {
+    const { ended, stdout, stderr } = start('first', 'shut-out.js', shutOut())
+    expect([await ended, await stdout], await stderr).to.deep.equal([0, 'done\n'])
+  })
+
+  it('refuses a new rank that cannot open the memory of its counter, and takes a later one @more', async () => {
+    const { child, ended, stdout, stderr } = start('later', 'shut-out.js', shutOut())
+    child.stderr.on(
+      'data',
+      (chunk) => /could not be replaced/.test(String(chunk)) && rmSync(shutOut().SHUT_OUT, { force: true }),
+    )
+    expect([await ended, await stdout], await stderr).to.deep.equal([0, 'done\n'])
+    expect(await stderr).to.include('rank 0 cannot open the memory of counter(), which other ranks of the pool use')
+  })
+
   /** Runs a command of the shell, in which "$@" starts the program. */
   async function inShell(command: string, file: string, how: string) {
     const env = { ...process.env, TMPDIR: directory, XDG_RUNTIME_DIR: undefined, LOG: join(directory, 'log') }
