@@ -87,7 +87,7 @@ export class Job {
   readonly #roster = new Roster((rank, message) => this.#post(rank, message))
   readonly #failure: JobFailure
   readonly #allGone: Promise<void>
-  #goneCount = 0
+  readonly #gone = new Set<number>()
   #finish: () => void = () => {}
   readonly #stdins: Writable[] = []
   #input: StdinForwarder | undefined
@@ -145,7 +145,7 @@ export class Job {
     const { ranks, replaced, output, options } = this.#request
     const omitted = this.#records.filter(({ rank }) => rank !== (replaced ?? rank))
     for (const record of omitted) record.omit()
-    this.#goneCount = omitted.length
+    for (const { rank } of omitted) this.#gone.add(rank)
     this.#agent.start(replaced === undefined ? ranks : ranks.slice(replaced, replaced + 1))
     const { timeout: seconds, strict } = options
     if (seconds !== undefined) {
@@ -205,11 +205,8 @@ export class Job {
     if (this.#record(rank).pid === undefined) return this.end()
     // Its end is no failure, even if it has not come far enough to allow that itself.
     this.#record(rank).isExpendable = true
-    const send = (signal: NodeJS.Signals): void => {
-      if (this.#record(rank).isRunning) this.#agent.tell(rank, [{ type: 'signal', signal }])
-    }
-    send('SIGTERM')
-    setTimeout(send, Math.min(this.#failure.killGrace, mostGrace) * 1000, 'SIGKILL').unref()
+    if (this.#record(rank).isRunning) this.#agent.tell(rank, [{ type: 'signal', signal: 'SIGTERM' }])
+    setTimeout(() => this.#killNow(this.#record(rank)), Math.min(this.#failure.killGrace, mostGrace) * 1000).unref()
   }
 
   forward(signal: NodeJS.Signals): void {
@@ -233,12 +230,32 @@ export class Job {
 
   /** Names the ranks that SIGKILL has not ended, and lets the job end without them. */
   #abandon(): void {
-    for (const record of this.#records.filter(({ isRunning }) => isRunning)) {
-      const obstacle = this.#agent.obstacle?.(record.rank) ?? 'it may be traced, or wait in the kernel'
-      const time = `${TIME_TO_DIE / 1000} s after SIGKILL`
-      this.#say(`${nameRank(record)} is still there ${time}: ${obstacle}; the job ends without it`)
-    }
+    for (const record of this.#records.filter(({ isRunning }) => isRunning))
+      this.#say(`${this.#whyStillThere(record)}; the job ends without it`)
     this.#finish()
+  }
+
+  #whyStillThere(record: RankRecord): string {
+    const obstacle = this.#agent.obstacle?.(record.rank) ?? 'it may be traced, or wait in the kernel'
+    return `${nameRank(record)} is still there ${TIME_TO_DIE / 1000} s after SIGKILL: ${obstacle}`
+  }
+
+  /** Kills one rank. If SIGKILL does not end it, it still runs no more code. So it counts as ended, and a pool can replace it. */
+  #killNow(record: RankRecord): void {
+    const { rank } = record
+    if (!record.isRunning) return
+    this.#agent.tell(rank, [{ type: 'signal', signal: 'SIGKILL' }])
+    const giveUp = (): void => {
+      if (!record.isRunning || this.#lastWait !== undefined) return
+      // The signal may not have reached another host yet.
+      this.#say(`${this.#whyStillThere(record)}; ${record.isLocal ? 'it counts as ended' : 'the job waits for it'}`)
+      if (!record.isLocal) return
+      record.output = Promise.resolve()
+      this.#onEnd(rank, { code: undefined, signal: 'SIGKILL' })
+      void this.#onGone(rank)
+    }
+    // After `setImmediate`, an end that has come meanwhile is known.
+    this.#timers.push(setTimeout(() => setImmediate(giveUp), TIME_TO_DIE).unref())
   }
 
   #post(rank: number, message: AgentMessage): void {
@@ -378,7 +395,7 @@ export class Job {
    * results, so the rank is killed only if those have run, or if the calls of a started pool wait for it.
    */
   #onSlowExit(record: RankRecord, hasThrown: boolean): void {
-    const { rank, start, farewell } = record
+    const { start, farewell } = record
     // Node also waits for a debugger, in which the user looks at the error.
     const isDebugged = [start.environment['NODE_OPTIONS'], ...start.command].join(' ').includes('--inspect')
     if (!record.isRunning || this.#failure.first !== undefined || isDebugged) return
@@ -392,11 +409,13 @@ export class Job {
       return this.#say(`${problem}; the job waits, too; to end the rank: ${killCommand(record, 'KILL')}`)
     this.#say(`${problem}; the rank is killed`)
     record.intendedCode = farewell?.type === 'exiting' ? farewell.code : 1
-    this.#agent.tell(rank, [{ type: 'signal', signal: 'SIGKILL' }])
+    this.#killNow(record)
   }
 
   #onEnd(rank: number, actual: ProcessEnd): void {
     const record = this.#record(rank)
+    // It has counted as ended since SIGKILL.
+    if (record.end !== undefined) return
     const { farewell, intendedCode } = record
     const end = intendedCode === undefined ? actual : { code: intendedCode, signal: undefined }
     clearTimeout(record.exiting)
@@ -489,8 +508,7 @@ export class Job {
       await this.#failure.observed
       this.#failure.report()
     }
-    this.#goneCount++
-    if (this.#goneCount === this.#records.length) this.#finish()
+    if (this.#gone.add(rank).size === this.#records.length) this.#finish()
   }
 
   #record(rank: number): RankRecord {

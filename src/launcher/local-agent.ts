@@ -98,7 +98,7 @@ export class LocalAgent implements Agent {
     const local = this.#ranks.get(rank)
     if (local === undefined) return
     for (const message of others) {
-      if (message.type === 'signal') signalRank(local, message.signal)
+      if (message.type === 'signal') this.#signalRank(local, message.signal)
       if (message.type === 'at') this.#checkRoute(rank, message)
     }
     local.control.send(others)
@@ -109,9 +109,9 @@ export class LocalAgent implements Agent {
     if (isEnding) this.#ending = signal
     if (signal === 'SIGSTOP' || signal === 'SIGCONT') this.#isPaused = signal === 'SIGSTOP'
     for (const rank of this.#ranks.values()) {
-      signalRank(rank, signal)
+      this.#signalRank(rank, signal)
       // A stopped process gets the signal only when it goes on.
-      if (isEnding && isProcessStopped(rank.group)) signalRank(rank, 'SIGCONT')
+      if (isEnding && isProcessStopped(rank.group)) this.#signalRank(rank, 'SIGCONT')
     }
   }
 
@@ -124,7 +124,8 @@ export class LocalAgent implements Agent {
     const pid = this.#ranks.get(rank)?.group ?? 0
     const tracer = /^TracerPid:\s*([1-9]\d*)$/m.exec(readText(`/proc/${pid}/status`))?.[1]
     if (tracer !== undefined) return `process ${tracer} traces it`
-    return processStatusOf(pid).state === 'D' ? 'it waits in the kernel, for instance for a file system' : undefined
+    if (processStatusOf(pid).state === 'D') return 'it waits in the kernel, for instance for a file system'
+    return sendSignal(pid, 0) ? undefined : 'it belongs to another user'
   }
 
   /** Lets go of ranks that cannot be killed, so that this process can end. */
@@ -137,6 +138,16 @@ export class LocalAgent implements Agent {
       control.destroy()
       for (const stream of streams) stream?.destroy()
     }
+  }
+
+  #signalRank({ process: leader, isPreloaded, group, ...rank }: LocalRank, signal: NodeJS.Signals): void {
+    if (isWindows) return signalWindows(leader, signal, () => rank.isConnected && rank.control.stop())
+    // SIGUSR1 opens the debugger of a Node process that has no handler. A preloaded rank has one, but its children may not.
+    const isForGroup = signal !== 'SIGUSR1' || !isPreloaded
+    if (isForGroup && sendSignal(-group, signal)) return
+    // A rank that does not lead its group yet has no children. `leader.kill` would throw if the signal is not permitted.
+    const isDone = (leader.exitCode ?? leader.signalCode) !== null || sendSignal(group, signal)
+    if (!isDone && isForGroup) this.#reaper.signal(group, signal)
   }
 
   /** If a firewall drops packets, ZeroMQ reports nothing. So the agent itself connects to each host to which its ranks will connect. */
@@ -294,14 +305,6 @@ function withOwnPort(options: string, index: number): string {
   return options
     .replace(port, (_, name: string, first: string) => `${name}${Number(first) + index}`)
     .replaceAll(/(?<!\S)(--inspect(?:-brk|-wait)?)(?!\S)/g, '$1=0')
-}
-
-function signalRank({ process: leader, isPreloaded, group, ...rank }: LocalRank, signal: NodeJS.Signals): void {
-  if (isWindows) return signalWindows(leader, signal, () => rank.isConnected && rank.control.stop())
-  // SIGUSR1 opens the debugger of a Node process that has no handler. A preloaded rank has one, but its children may not.
-  if (signal === 'SIGUSR1' && isPreloaded) leader.kill(signal)
-  // A rank that does not lead its group yet has no children.
-  else if (!sendSignal(-group, signal)) leader.kill(signal)
 }
 
 /** Closes a pipe that has carried nothing for a while, although this process was ready to read. */

@@ -27,9 +27,10 @@ const KILL_JOB = `for (let look = 0; look < 3; look++) {
 /**
  * The shell reads lines:
  *
- *   +GROUP     from now on, kill this process group at the end
- *   -GROUP     it has ended
- *   .          nothing is left to do
+ *   +GROUP       from now on, kill this process group at the end
+ *   -GROUP       it has ended
+ *   !NAME GROUP  send this signal to the group now
+ *   .            nothing is left to do
  *
  * A rank whose group was not written in time is found by its environment.
  */
@@ -40,6 +41,7 @@ while read -r line; do
   case $line in
     +*) groups="$groups\${line#+} " ;;
     -*) groups="\${groups%% \${line#-} *} \${groups#* \${line#-} }" ;;
+    '!'*) line=\${line#!} && kill -s "\${line% *}" -- "-\${line#* }" ;;
     .) exit 0 ;;
   esac
 done
@@ -76,6 +78,11 @@ export class Reaper {
   /** `group` has ended, and its number may soon belong to another process. */
   release(group: number): void {
     this.#input?.write(`-${group}\n`)
+  }
+
+  /** The shell still has the user that has started the ranks. A server may have changed its own, and then cannot signal them. */
+  signal(group: number, signal: NodeJS.Signals): void {
+    this.#input?.write(`!${signal.slice('SIG'.length)} ${group}\n`)
   }
 
   /** After the end of all ranks: kills what they have started in other sessions, and resolves when it is dead. */

@@ -20,6 +20,9 @@ const FRESH = 1
 /** Milliseconds for which the pool polls for the result of a short task. */
 const POLL_TIME = 0.1
 
+/** Milliseconds for which the pool reads from a rank that has ended. One that SIGKILL cannot end keeps its socket open. */
+const LAST_READ = 1000
+
 /** A rank sends this when it has loaded the module. */
 export interface Loaded {
   readonly tasks: readonly string[]
@@ -238,7 +241,11 @@ export class RankProcess implements Worker {
   async ended(): Promise<Death> {
     const socket = this.#socket
     // The socket has an error before it closes, if the rank has left something unread.
-    if (socket?.closed === false) await new Promise((resolve) => socket.once('close', resolve))
+    if (socket?.closed === false) {
+      const limit = setTimeout(() => setImmediate(() => socket.destroy()), LAST_READ).unref()
+      await new Promise((resolve) => socket.once('close', resolve))
+      clearTimeout(limit)
+    }
     this.connection.collect()
     return { hasBegun: !(this.#hasNewPiece && this.#hasUnread), uncaught: this.#uncaught }
   }

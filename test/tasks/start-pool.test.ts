@@ -134,6 +134,7 @@ describe('a pool that a program starts', function () {
     'does not run ahead of a slow loop @more',
     'does not run ahead of a loop that computes @more',
     'keeps one state for all ranks, whoever dies @more',
+    'ends its ranks after the program has changed its user @more',
   ])
     it(rule, async () => {
       const { ended, stdout, stderr } = start(rule.replace(' @more', ''), 'serving.js')
@@ -181,6 +182,12 @@ describe('a pool that a program starts', function () {
   it('says so if the program has no free descriptor @more', async () => {
     const { stdout } = await inShell('ulimit -n 256; "$@"', 'serving.js', 'says so if the program has no free')
     expect(stdout).to.equal('done\n')
+  })
+
+  it('replaces a rank that SIGKILL does not end, says so, and closes @more', async () => {
+    const { stdout, stderr } = await inShell('"$@"', 'serving.js', 'replaces a rank that SIGKILL does not end')
+    expect(stdout).to.equal('done\n')
+    expect(stderr).to.match(/rank 0 on .* is still there 5 s after SIGKILL: .*; it counts as ended$/m)
   })
 
   it('names the cure if a signal for the program also ends its ranks @more', async () => {

@@ -52,6 +52,35 @@ async function checkLead(
 }
 
 const rules: Record<string, () => Promise<void>> = {
+  async 'ends its ranks after the program has changed its user'() {
+    await using pool = await start({ ranks: 1 })
+    const first = await pool.tasks.pid()
+    // As after `process.setuid`, which only root may call.
+    process.kill = () => {
+      throw Object.assign(new Error('kill EPERM'), { code: 'EPERM' })
+    }
+    const giveUp = await begun(pool.tasks.spin)
+    await giveUp()
+    ok((await pool.tasks.pid()) !== first)
+    equal(existsSync(`/proc/${first}`), false)
+  },
+
+  async 'replaces a rank that SIGKILL does not end'() {
+    const pool = await start({ ranks: 1, output: 'inherit' })
+    const first = await pool.tasks.pid()
+    // Like a process that waits in the kernel, it keeps its sockets and pipes open.
+    const kill = process.kill.bind(process)
+    process.kill = (pid, signal) => Math.abs(pid) === first || kill(pid, signal)
+    try {
+      const giveUp = await begun(pool.tasks.spin)
+      await giveUp()
+      ok((await pool.tasks.pid()) !== first)
+      await pool.close()
+    } finally {
+      kill(first, 'SIGKILL')
+    }
+  },
+
   async 'gives up what takes too long'() {
     await using pool = await start({ ranks: 2 })
     const { spin, wait, pid } = pool.tasks
