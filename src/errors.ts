@@ -134,8 +134,7 @@ export function tryWrite(
   })
 }
 
-/** True for the error of an operation that needs a rank which has left. That of an operator which has thrown has a `cause`. */
+/** True for the error of an operation that needs a rank which has left. */
 export function isDepartureError(error: unknown): error is MpiError {
-  if (!(error instanceof MpiError) || 'cause' in error) return false
-  return error.code === 'ERR_RANK_EXITED' || error.code === 'ERR_RANK_FAILED'
+  return error instanceof MpiError && (error.code === 'ERR_RANK_EXITED' || error.code === 'ERR_RANK_FAILED')
 }

@@ -65,11 +65,8 @@ export class BoardSwitch {
 }
 
 /** The result of a call, once all ranks have made it. If the call fails, it does so at once, but this rank still meets the others. */
-export async function meet<T>(channel: Channel & { fail(error: unknown): never }, result: Promise<T>): Promise<T> {
-  const meeting = (): Promise<unknown> =>
-    barrierDissemination(channel)
-      .catch((error: unknown) => channel.fail(error))
-      .catch((error: unknown) => error)
+export async function meet<T>(channel: Channel, result: Promise<T>): Promise<T> {
+  const meeting = (): Promise<unknown> => barrierDissemination(channel).catch((error: unknown) => error)
   const met = result.then(meeting, meeting)
   const value = await result
   const failure = await met

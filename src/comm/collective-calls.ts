@@ -161,9 +161,7 @@ export class CollectiveCalls {
   /** The call of a channel has begun: its arguments are legal, so it counts. */
   #end<T>(channel: CollectiveChannel, begun: Promise<T>): Promise<T> {
     const { operation, limits, call } = channel
-    // Nobody waits for this rank if all ranks read the board, or if all its messages have begun.
-    const hasSteps = !channel.isOnBoard && !channel.mayOverlap
-    const result = this.#count(channel, hasSteps ? begun.catch((error: unknown) => channel.fail(error)) : begun)
+    const result = this.#count(channel, begun)
     const ended = this.#boardSwitch?.called(operation) === true ? meet(channel, result) : result
     if (limits === undefined) {
       this.#repeatable.set(operation, channel)
@@ -269,14 +267,13 @@ class CollectiveChannel implements Channel, Round {
     return this.#boardSwitch?.board
   }
 
-  /** Throws the error of this call. If a rank has left, the others must know that this one does not finish its steps. */
-  fail(error: unknown): never {
-    if (this.#failure === undefined && isDepartureError(error)) {
-      this.#failure = error
-      const lost = this.scope.processOf(error.peer ?? this.rank)
-      this.#endpoint.failedCalls.failedHere(this.context, this.call, this.#group.processes, lost)
-    }
-    throw error
+  /** A send or receive of this call has failed. If a rank has left, the others must know that this one does not finish its steps. */
+  failed(error: unknown): void {
+    // Nobody waits for this rank if all ranks read the board, or if all its messages have begun.
+    if (this.#failure !== undefined || this.isOnBoard || this.mayOverlap || !isDepartureError(error)) return
+    this.#failure = error
+    const lost = this.scope.processOf(error.peer ?? this.rank)
+    this.#endpoint.failedCalls.failedHere(this.context, this.call, this.#group.processes, lost)
   }
 
   send(value: unknown, destination: number): Promise<void> {
@@ -293,6 +290,7 @@ class CollectiveChannel implements Channel, Round {
       this.limits,
       this.site,
     )
+    sent?.catch((error: unknown) => this.failed(error))
     return sent ?? SENT
   }
 
@@ -317,6 +315,7 @@ class CollectiveChannel implements Channel, Round {
       this.operation,
     )
     receive.site = this.site
+    receive.collective = this
     return this.#endpoint.receiveForCollective(receive, this.limits)
   }
 }

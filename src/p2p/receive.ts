@@ -23,6 +23,8 @@ export class PostedReceive implements Pattern {
   readonly scope: Scope
   readonly operation: string
   site: CallSite | undefined = undefined
+  /** The call of a collective that must know if this receive fails. */
+  collective: { failed(error: unknown): void } | undefined = undefined
   /** Its timeout or signal has fired while its message was on its way. */
   expired: Cause | undefined = undefined
   /** Resolves with the result, if that was here before `promise` was called. */
@@ -62,6 +64,7 @@ export class PostedReceive implements Pattern {
 
   reject(reason: unknown): void {
     this.isWaiting = false
+    this.collective?.failed(reason)
     if (this.fail !== undefined) return this.fail(reason)
     this.outcome = Promise.reject(reason)
   }
