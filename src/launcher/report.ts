@@ -292,6 +292,11 @@ const CRASHES = [
     next: 'raise ulimit -v, or start fewer ranks',
   },
   {
+    words: /pthread_create: |Assertion failed: .*uv_thread_create/,
+    cause: 'the system refused it a thread',
+    next: 'raise the limit of processes (ulimit -u, or pids.max of the control group), or start fewer ranks',
+  },
+  {
     words: /unsupported uv function/,
     cause: 'Bun cannot load ZeroMQ',
     next: 'let Node run the program, as zmpirun does with scripts: zmpirun -n 2 program.ts',

@@ -98,6 +98,15 @@ describe('the next step @more', () => {
     expect(nextOf(await run({}, ...inShell('ulimit -v 300000; exec "$0" -e 0')))).to.include('ulimit -v')
   })
 
+  // These are Node's words at that limit. The limit itself does not apply to root.
+  for (const words of [
+    'node[20631]: pthread_create: Resource temporarily unavailable',
+    '  #  Assertion failed: (0) == (uv_thread_create(t.get(), start_thread, this))',
+  ])
+    it(`after a limit of processes names that: ${words}`, async () => {
+      expect(nextOf(await run({}, ...inShell(`echo '${words}' >&2; kill -ABRT $$`)))).to.include('ulimit -u')
+    })
+
   // The system sends SIGXCPU at a soft limit, and SIGKILL at a hard one.
   for (const limit of ['ulimit -St 1', 'ulimit -t 1'])
     it(`after ${limit} names the limit of CPU time`, async () => {
