@@ -18,7 +18,7 @@ export async function together<T>(
   if (session.isServing && communicator === world) warnOfTask(name)
   const named: { duplicate(call: { readonly reportedCall: string }): Promise<Communicator> } = communicator
   const own = await named.duplicate({ reportedCall: `${name}()` }).catch((error: Error) => {
-    error.message = error.message.replace(/^duplicate(\(.*?\)| to rank \d+ \(tag \d+\))/, `${name}()`)
+    error.message = error.message.replace(/^duplicate\(.*?\)/, `${name}()`)
     throw error
   })
   try {

@@ -307,6 +307,8 @@ export function describeOperation(waiting: DescribedWait): string {
 
 /** `3 messages from rank 1 with tag 0 are queued`: what of the same communicator nobody has received. */
 export function queuedText(unexpected: Iterable<Envelope>, waiting: { context: number; scope: Scope }): string {
+  // The program does not know the messages of collectives.
+  if (isCollective(waiting.context)) return ''
   const counts = new Map<string, number>()
   for (const { context, source, tag } of unexpected) {
     if (context !== waiting.context) continue
@@ -340,7 +342,9 @@ function unreceivedError(send: DescribedSend, code: MpiErrorCode, why: string, s
   return new MpiError(code, text, { ...callFacts(operation, scope), peer: rank, tag })
 }
 
-function describeSend({ operation, scope, peer, tag }: DescribedSend, site: string | undefined): string {
+function describeSend(send: DescribedSend, site: string | undefined): string {
+  const { operation, scope, peer, tag, context } = send
+  if (isCollective(context)) return describeWaiting(send, site)
   return `${operation} to rank ${scope.rankOf(peer.rank)} (tag ${tag})${site === undefined ? '' : ` at ${site}`}`
 }
 

@@ -141,7 +141,7 @@ export async function share(
   const own = offerParts(communicator.rank === 0 ? parts : {})
   const first = Object.assign((offers: unknown) => offers, { reportedCall: call })
   const offered = (await communicator.allreduce<unknown>(own.offered, first).catch((error: MpiError) => {
-    error.message = error.message.replace(/allreduce(\(\w+ \d+\)| to rank \d+ \(tag \d+\))/, call)
+    error.message = error.message.replace(/allreduce\(\w+ \d+\)/, call)
     Error.captureStackTrace(error)
     throw error
   })) as OfferedParts

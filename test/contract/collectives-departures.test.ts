@@ -92,6 +92,7 @@ async function check(open: OpenNetwork, call: (comm: Communicator) => Promise<bo
       else {
         expect(outcome, about).to.include({ code: 'ERR_RANK_FAILED', peer: victim })
         expect(outcome.message, about).to.include(`rank ${victim} has failed (SIGKILL)`)
+        expect(outcome.message, 'a collective has no tags').not.to.include('tag')
       }
     }
     const rest = await comm.subset(living)
