@@ -33,7 +33,7 @@ export class FailedCalls {
   readonly #rank: number
   readonly #peer: (rank: number) => Listener
   readonly #onFailed: (process: number, context: number, call: number) => void
-  /** By context and call. */
+  /** By context and call. They outlast a freed communicator, because messages for them may still come. */
   readonly #calls = new Map<number, Map<number, FailedCall>>()
   /** Functions that tell the members of a call. Undefined once communication ends. */
   #untold: (() => void)[] | undefined = []
@@ -80,10 +80,6 @@ export class FailedCalls {
     const [how, ...detail] = textOf(body, header.bytes).split(' ')
     const departure = { how: how as Departure['how'], detail: detail.join(' ') }
     this.#add(source, header.context, header.tag, { process: header.id, departure })
-  }
-
-  forget(context: number): void {
-    this.#calls.delete(context)
   }
 
   /** Communication ends. Members learn of later failures when this rank has left. */

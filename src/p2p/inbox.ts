@@ -208,7 +208,6 @@ export class Inbox implements PeerMessages {
     for (const probe of [...this.#probes])
       if (probe.context === context && this.cancel(probe)) probe.reject(freedMeanwhileError(probe, scope))
     this.#freed.add(context, scope.name)
-    this.#failedCalls.forget(context)
     for (const arrival of this.unexpected.forget(context)) this.#drop(arrival)
   }
 
@@ -249,8 +248,12 @@ export class Inbox implements PeerMessages {
     for (const probe of this.#probes) if (matches(probe, arrival) && this.cancel(probe)) probe.resolve(arrival)
   }
 
-  #isUnwanted({ context, tag, signature }: Arrival): boolean {
-    return this.#freed.has(context) || (signature !== 0 && this.#failedCalls.hasFailedHere(context, tag))
+  #isUnwanted(arrival: Arrival): boolean {
+    return this.#freed.has(arrival.context) || this.#isOfFailedCall(arrival)
+  }
+
+  #isOfFailedCall({ context, tag, signature }: Arrival): boolean {
+    return signature !== 0 && this.#failedCalls.hasFailedHere(context, tag)
   }
 
   /** Nobody will receive this message. Returns its credit, and tells a sender that waits. */
@@ -271,7 +274,7 @@ export class Inbox implements PeerMessages {
     else if (peer.window.oweEager(bytes)) peer.signal(Kind.credit)
     if (!announced && !synchronous) return
     // The sender of a collective that has failed here may still finish it, as after a small message.
-    if (this.#freed.has(arrival.context)) peer.signal(Kind.refuse, 0, id, 0, FLAG_FREED)
-    else peer.signal(Kind.done, 0, id)
+    if (this.#isOfFailedCall(arrival)) peer.signal(Kind.done, 0, id)
+    else peer.signal(Kind.refuse, 0, id, 0, FLAG_FREED)
   }
 }

@@ -154,6 +154,19 @@ for (const { name: network, open } of NETWORKS)
       expect([...outcomes]).to.have.members(['ok', 'ERR_RANK_FAILED'])
     })
 
+    it('lets a late rank finish, although its receiver has failed and has freed the communicator', async () => {
+      const job = await makeJob(3, open, TIGHT)
+      const [root, , late] = await Promise.all(job.ranks.map((comm) => comm.duplicate()))
+      if (root === undefined || late === undefined) throw new Error('bug: no communicator')
+      kill(job, 1)
+      expect(await codeOf(root.gather(filled(LONG, 0)))).to.equal('ERR_RANK_FAILED')
+      await root.free()
+      // A rank takes packets only while it waits.
+      void job.ranks[0]?.receive(2).catch(() => {})
+      expect(await codeOf(late.gather(filled(LONG, 2)))).to.equal('ok')
+      await job.abandon()
+    })
+
     it('holds no credit, however often it is called', async () => {
       const job = await makeJob(4, open, { windowSlots: 16 })
       kill(job, 3)
