@@ -167,6 +167,44 @@ for (const { name: network, open } of NETWORKS)
       await job.abandon()
     })
 
+    it('leaves no receive that would write later', async () => {
+      const job = await makeJob(4, open)
+      const [root] = job.ranks
+      if (root === undefined) throw new Error('bug: no communicator')
+      kill(job, 3)
+      // Ranks 1 and 2 never make the call.
+      expect(await codeOf(root.alltoall([0, 0, 0, 0]))).to.equal('ERR_RANK_FAILED')
+      expect(job.endpoints[0]?.isBusy).to.equal(false)
+      await job.abandon()
+    })
+
+    it('drops the message of a later step that had come before', async () => {
+      const job = await makeJob(4, open)
+      const [root, early, other] = job.ranks
+      if (root === undefined || early === undefined || other === undefined) throw new Error('bug: no communicator')
+      // Rank 2 hears from rank 1, and sends its second message to rank 0. That fails in its first step.
+      const calls = [codeOf(early.barrier()), codeOf(other.barrier())]
+      const waiting = codeOf(root.receive(0))
+      while (job.endpoints[0]?.inbox.unexpected.size === 0) await turn()
+      kill(job, 3)
+      expect(await codeOf(root.barrier())).to.equal('ERR_RANK_FAILED')
+      expect(job.endpoints[0]?.inbox.unexpected.size).to.equal(0)
+      await job.abandon()
+      await Promise.all([...calls, waiting])
+    })
+
+    it('a rank whose neighbour is dead still gives its other neighbour each exchange', async () => {
+      const job = await makeJob(3, open)
+      const [first, middle] = await Promise.all(job.ranks.map((comm) => comm.cartesian([3])))
+      if (first === undefined || middle === undefined) throw new Error('bug: no grid')
+      kill(job, 2)
+      for (let step = 0; step < 3; step++) {
+        const both = [first.exchange([0, 0]), codeOf(middle.exchange([step, step]))]
+        expect(await Promise.all(both)).to.deep.equal([[undefined, step], 'ERR_RANK_FAILED'])
+      }
+      await job.abandon()
+    })
+
     it('holds no credit, however often it is called', async () => {
       const job = await makeJob(4, open, { windowSlots: 16 })
       kill(job, 3)

@@ -40,6 +40,11 @@ for (const transport of ['auto', 'zmq'])
       expect(code).to.equal(0)
     })
 
+    it('fails a collective on all ranks if one has ended, also on those that wait for other ones @more', async () => {
+      const { code, stdout } = await run(6, 'end-before-barrier')
+      expect([code, stdout]).to.deep.equal([0, `[0] ${'ERR_RANK_EXITED of rank 2; '.repeat(5)}\n`])
+    })
+
     for (const [how, bytes, what] of [
       ['first', 8, 'a first message'],
       ['broadcast', 8, 'a first broadcast'],
