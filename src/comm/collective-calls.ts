@@ -269,8 +269,8 @@ class CollectiveChannel implements Channel, Round {
 
   /** A send or receive of this call has failed. If a rank has left, the others must know that this one does not finish its steps. */
   failed(error: unknown): void {
-    // Nobody waits for this rank if all ranks read the board, or if all its messages have begun.
-    if (this.#failure !== undefined || this.isOnBoard || this.mayOverlap || !isDepartureError(error)) return
+    // Nobody waits for this rank if all its messages have begun. Such a channel also serves later calls.
+    if (this.#failure !== undefined || this.mayOverlap || !isDepartureError(error)) return
     this.#failure = error
     const lost = this.scope.processOf(error.peer ?? this.rank)
     this.#endpoint.failedCalls.failedHere(this.context, this.call, this.#group.processes, lost)

@@ -29,7 +29,7 @@ export class Makers {
     this.#make = make
   }
 
-  /** @param reportedCall a function of zmpi that needs the communicator for its steps. Then all living ranks get one, or none does */
+  /** @param reportedCall a function of zmpi that needs the communicator for its steps. Then the ranks agree by `commit` */
   duplicate(reportedCall: string | undefined): Promise<Communicator> {
     const call = { operation: 'duplicate', reportedCall } as const
     const agreed =
@@ -136,8 +136,8 @@ export class Makers {
 }
 
 /**
- * Gives the value of rank 0 to all ranks by a two-phase commit. If another rank dies meanwhile, the call succeeds on all living ranks or on
- * none. An allreduce may succeed on some only.
+ * Gives the value of rank 0 to all ranks by a two-phase commit. If another rank than 0 dies meanwhile, the call succeeds on all living
+ * ranks or on none. An allreduce may succeed on some only.
  */
 async function commit<T>(channel: Channel, value: T): Promise<T> {
   const others = channel.rank === 0 ? Array.from({ length: channel.size - 1 }, (_, index) => index + 1) : [0]
