@@ -117,12 +117,12 @@ export class CollectiveCalls {
    * The channel for a call that is like the one before: what must be alike on all ranks is, so nothing of that is checked or hashed anew.
    * (In MPI a program asks for such calls, which are called persistent; here they are noticed.) Undefined for other calls.
    */
-  #repeat({ operation, root, op, value }: CollectiveCall): CollectiveChannel | undefined {
+  #repeat({ operation, root, op, value, reportedCall }: CollectiveCall): CollectiveChannel | undefined {
     const latest = this.#latest
     const channel = latest?.operation === operation ? latest : this.#repeatable.get(operation)
     if (channel === undefined || !(channel.mayOverlap || (channel.isOnBoard && channel.board?.isIdle === true)))
       return undefined
-    if (!channel.signed.isOf(operation, root, op, value)) return undefined
+    if (reportedCall !== undefined || !channel.signed.isOf(operation, root, op, value)) return undefined
     this.#latest = channel
     channel.call = this.#calls
     channel.site = this.#context.endpoint().sites.again(operation, this.#context.id, 0)

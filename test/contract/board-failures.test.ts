@@ -15,6 +15,19 @@ for (const { name, open } of NETWORKS.filter((network) => network.name.startsWit
     const met = <T>(size: number, program: Program<T>, end?: 'close' | 'abandon', options?: JobOptions): Promise<T[]> =>
       onBoard(open, size, program, end, options)
 
+    it('a function of zmpi does not pass for a repeated duplicate()', async () => {
+      const job = await makeJob(2, open)
+      const codes = await Promise.all(
+        job.ranks.map(async (comm) => {
+          await adopt(comm)
+          await comm.duplicate()
+          return codeOf(comm.duplicate(comm.rank === 0 ? undefined : { reportedCall: 'steps()' }))
+        }),
+      )
+      await job.abandon()
+      expect(codes).to.deep.equal(['ERR_MISMATCH', 'ERR_MISMATCH'])
+    })
+
     it('who waits for a call that was given up before its turn does not disagree', async () => {
       const job = await makeJob(2, open)
       let over = (): void => {}
