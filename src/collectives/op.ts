@@ -27,8 +27,6 @@ export interface OpOver<E> {
 export interface AnyOp {
   readonly name: string
   readonly commutative?: boolean
-  /** Reports name this call instead of the reduction. Functions that are built on a reduction set it: `counter()`. @internal */
-  readonly reportedCall?: string
 }
 
 export type Arithmetic = number | bigint | TypedArray

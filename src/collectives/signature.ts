@@ -104,8 +104,7 @@ export class Signature {
 
   /** `allreduce(Float64Array of length 3, Op.sum)`. Made when asked for. */
   get text(): string {
-    const { operation, root, op, counts, width, ranks, grid } = this.#call
-    const { reportedCall = op?.reportedCall } = this.#call
+    const { operation, root, op, counts, width, ranks, grid, reportedCall } = this.#call
     if (reportedCall !== undefined) return reportedCall
     const parts: string[] = []
     const agreed = agreement(this.#call)
@@ -152,7 +151,7 @@ function agreement({ operation, op, counts }: CollectiveCall): Agreement {
 function hashOf(call: CollectiveCall): number {
   let hash = mix(0x811c9dc5, CODES.get(call.operation) ?? 0)
   hash = mix(hash, call.root ?? -1)
-  const name = call.reportedCall ?? call.op?.reportedCall ?? call.op?.name ?? ''
+  const name = call.reportedCall ?? call.op?.name ?? ''
   for (let i = 0; i < name.length; i++) hash = mix(hash, name.charCodeAt(i))
   if (call.op !== undefined) hash = mix(hash, isBuiltIn(call.op) ? 1 : 2)
   const agreed = agreement(call)

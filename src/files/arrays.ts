@@ -7,10 +7,11 @@ import { checkIntegers, refusal } from '../errors.ts'
 import { pause } from '../globals.ts'
 import { balancedBlock, hostName, world, type Communicator, type Part, type TypedArray } from '../index.ts'
 import type { TypedArrayConstructor } from '../tasks/shared.ts'
+import { agree, fromRoot, together } from '../together.ts'
 import { loadNative } from '../transport/native.ts'
 import { bytesOf, isTypedArray, TYPED_ARRAYS } from '../wire/types.ts'
+import { checkCall, warnInTask } from './arguments.ts'
 import * as npy from './npy.ts'
-import { agree, checkCall, fromRoot, together } from './together.ts'
 
 export interface WriteArrayOptions {
   /** Where this rank's block begins in the whole array. @default the blocks one below the other, in rank order */
@@ -52,8 +53,9 @@ export async function writeArray(
   const [start, earlier] = [copyOf(options.start), writes.get(communicator)]
   let end: (value: Promise<void> | undefined) => void = () => {}
   writes.set(communicator, new Promise((resolve) => (end = resolve)))
+  warnInTask('writeArray', communicator)
   try {
-    await together('writeArray', communicator, async (own) => {
+    await together('writeArray()', communicator, async (own) => {
       await earlier
       await writeBlock(path, block, start, own)
     })

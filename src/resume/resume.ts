@@ -13,12 +13,13 @@ import { session } from '../bootstrap/world.ts'
 import { balancedCounts, partitionOf } from '../collectives/blocks.ts'
 import { failures, readOr, refuse } from '../errors.ts'
 import { nextTurn, pause } from '../globals.ts'
-import { world } from '../index.ts'
+import { world, type Communicator } from '../index.ts'
 import { releaseState } from '../launcher/claims.ts'
 import { JobRuns, Looks } from '../launcher/looks.ts'
 import { checkSpelling } from '../nearest.ts'
 import type { SavingOrder, SavingReport } from '../protocol/saving.ts'
 import { counted, quoteForShell } from '../text.ts'
+import { together } from '../together.ts'
 import type { TypedArray } from '../wire/types.ts'
 import { createArray, describePart, readStatePart, type Content, type Description, type StoredArray } from './files.ts'
 import { restoreState, type Rows } from './snapshot.ts'
@@ -142,7 +143,7 @@ class ResumedLoop {
 
   /** Resolves with the saved state, or undefined if there is none. */
   async open(): Promise<object | undefined> {
-    const found = await this.#find().catch((error: unknown) => {
+    const found = await together('resume()', world, (ranks) => this.#find(ranks)).catch((error: unknown) => {
       if (error instanceof HopelessError) return error
       throw error
     })
@@ -151,13 +152,13 @@ class ResumedLoop {
     throw new Error(`resume: ${found.message}`)
   }
 
-  async #find(): Promise<object | undefined> {
+  async #find(ranks: Communicator): Promise<object | undefined> {
     const { directory: named, rows } = this.#options
     const [, path = '', ...words] = process.argv
     const own = resolvePath(stateName(path || 'node', words))
     const program = [basename(path), readOr(0, () => crc32(readFileSync(path)))] as const
     const command: Command = { program, arguments: words }
-    const all = await fromAllRanks(() => ({ named, own, command, run: randomBytes(4).toString('hex') }))
+    const all = await fromAllRanks(ranks, () => ({ named, own, command, run: randomBytes(4).toString('hex') }))
     const other = all.findIndex((rank) => rank.named !== all[0]?.named)
     if (other !== -1)
       throw new HopelessError(
@@ -171,7 +172,7 @@ class ResumedLoop {
     const options = { ...command, run, rank: world.rank, parts, directory, rows, isLeader }
     // The agent may have to wait until the lock of another job expires.
     const ready = isLeader ? await this.#session.during(this.#ask({ kind: 'resume', directory })) : undefined
-    const { version, content } = await findOrigin({
+    const { version, content } = await findOrigin(ranks, {
       ...options,
       ready: ready?.kind === 'ready' ? ready : undefined,
       hosts,
@@ -358,7 +359,7 @@ class HopelessError extends Error {
 }
 
 /** Runs `find` on every rank. All get all results, by rank, or a HopelessError if `find` has thrown on any of them. */
-async function fromAllRanks<T>(find: () => T): Promise<T[]> {
+async function fromAllRanks<T>(ranks: Communicator, find: () => T): Promise<T[]> {
   let own: { readonly found?: T; readonly problem?: string }
   try {
     own = { found: find() }
@@ -366,7 +367,7 @@ async function fromAllRanks<T>(find: () => T): Promise<T[]> {
     own = { problem: (error as Error).message }
   }
   const concatenate = (one: (typeof own)[], other: typeof one): typeof one => [...one, ...other]
-  const all = await world.allreduce([own], Object.assign(concatenate, { reportedCall: 'resume()' }))
+  const all = await ranks.allreduce([own], concatenate)
   const { problem } = all.find((each) => each.problem !== undefined) ?? {}
   if (problem !== undefined) throw new HopelessError(problem)
   return all.map(({ found }) => found as T)
@@ -374,17 +375,18 @@ async function fromAllRanks<T>(find: () => T): Promise<T[]> {
 
 /** Every rank calls this. Resolves with the newest version on any disk, and with the part of this rank if there is a saved state. */
 async function findOrigin(
+  ranks: Communicator,
   search: Search,
 ): Promise<{ readonly version: number; readonly content: Content | undefined }> {
   const { directory, ready, hosts, rows, print } = search
   const damaged = new Set<string>()
   for (let searches = 1; ; searches++) {
-    const views = await fromAllRanks(() => ready && listFiles(search, ready))
+    const views = await fromAllRanks(ranks, () => ready && listFiles(search, ready))
     const names = views.flatMap((view) => view?.names ?? [])
     const readers = readersOf(views, hosts)
     const isMine = (name: string): boolean => readers.get(name) === world.rank
     const describe = (name: string): Description | [] => describePart(join(directory, name)) ?? []
-    const parts = (await fromAllRanks(() => [...readers.keys()].filter(isMine).flatMap(describe))).flat()
+    const parts = (await fromAllRanks(ranks, () => [...readers.keys()].filter(isMine).flatMap(describe))).flat()
     const choice = choose(
       names,
       parts.filter((part) => !damaged.has(partName(part))),
@@ -421,12 +423,12 @@ async function findOrigin(
       if (content !== undefined) own.set(index, content)
       return isMine(name) && content === undefined ? name : []
     }
-    const broken = (await fromAllRanks(() => chosen.flatMap(read))).flat()
+    const broken = (await fromAllRanks(ranks, () => chosen.flatMap(read))).flat()
     for (const name of broken) damaged.add(name)
     if (broken.length === 0) {
       tellOrigin(search, chosen, names)
       const byPart = chosen.map((part) => readers.get(partName(part)) ?? 0)
-      return { version, content: await deal(own, chosen, byPart, rows) }
+      return { version, content: await deal(ranks, own, chosen, byPart, rows) }
     }
     print(`warning: ${broken.join(', ')} in ${directory} damaged: looks for an older version`)
   }
@@ -508,16 +510,17 @@ interface RowPiece {
 
 /** Gives each rank its part of a state, which another number of ranks may have saved. `own` and `readers`: by index in `parts`. */
 async function deal(
+  ranks: Communicator,
   own: ReadonlyMap<number, Content>,
   parts: readonly Description[],
   readers: readonly number[],
   rows: Rows = {},
 ): Promise<Content> {
-  const { rank, size } = world
+  const { rank, size } = ranks
   if (parts.length === size) {
     const mine = own.get(rank) as Content
     if (readers.every((reader, part) => reader === part)) return mine
-    const moved = await world.alltoall(readers.map((_, part) => (part === rank ? undefined : own.get(part))))
+    const moved = await ranks.alltoall(readers.map((_, part) => (part === rank ? undefined : own.get(part))))
     return moved.find(Boolean) ?? mine
   }
   const stored = (part: Description | undefined, name: string): StoredArray | undefined =>
@@ -525,7 +528,7 @@ async function deal(
   const names = Object.keys(rows).filter((name) => rows[name] !== undefined && stored(parts[0], name))
   const first = own.get(0)
   const others = [...(first?.arrays ?? [])].filter(([name]) => !names.includes(name))
-  const common = await world.broadcast(first && { ...first, arrays: new Map(others) }, readers[0])
+  const common = await ranks.broadcast(first && { ...first, arrays: new Map(others) }, readers[0])
   const arrays = new Map(common.arrays)
   const outgoing: RowPiece[][] = Array.from({ length: size }, () => [])
   for (const name of names) {
@@ -541,7 +544,7 @@ async function deal(
         if (end > start && data !== undefined) pieces.push({ name, start: start - newBegin, data })
       }
   }
-  for (const { name, start, data } of (await world.alltoall(outgoing)).flat())
+  for (const { name, start, data } of (await ranks.alltoall(outgoing)).flat())
     arrays.get(name)?.set(data as never, start)
   return { ...common, arrays }
 }

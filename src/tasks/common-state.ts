@@ -5,8 +5,9 @@
 import { channel } from 'node:diagnostics_channel'
 import { session } from '../bootstrap/world.ts'
 import { nextTurn } from '../globals.ts'
-import { world, type Communicator, type MpiError } from '../index.ts'
+import { world, type Communicator } from '../index.ts'
 import { shareInProcess } from '../package.ts'
+import { agree, fromRoot, together } from '../together.ts'
 import { loadNative, type Mutex, type Native } from '../transport/native.ts'
 import { closeFile, createFile, openFile, type FileOffer } from '../transport/shared-memory/memory-file.ts'
 import { createChanges, Keeper, mustWait, NO_ENDINGS, type Changes, type Endings, type Words } from './keeper.ts'
@@ -138,19 +139,26 @@ export async function share(
     throw new TypeError(`communicator is ${String(communicator)}; legal: a communicator, such as world`)
   const kept = pooled.share !== undefined && communicator === world ? await pooled.share(call, parts) : undefined
   if (kept !== undefined) return kept
-  const own = offerParts(communicator.rank === 0 ? parts : {})
-  const first = Object.assign((offers: unknown) => offers, { reportedCall: call })
-  const offered = (await communicator.allreduce<unknown>(own.offered, first).catch((error: MpiError) => {
-    error.message = error.message.replace(/allreduce\(\w+ \d+\)/, call)
+  return together(call, communicator, (own) => shareAmong(own, parts)).catch((error: Error) => {
+    // Its stack has no line of the program. This one has that of the call.
     Error.captureStackTrace(error)
     throw error
-  })) as OfferedParts
+  })
+}
+
+/** The first rank offers the parts, and the others try to open them. */
+async function shareAmong(ranks: Communicator, parts: SharedParts): ReturnType<typeof share> {
+  const own = offerParts(ranks.rank === 0 ? parts : {})
+  const offered = await fromRoot(ranks, async () => own.offered)
   const { file, memory, words } = {
     ...openParts(offered, parts.bytes, own.file),
     ...(own.words && { words: own.words }),
   }
   const has = [file !== undefined, memory !== undefined, words !== undefined] as const
-  const all = await communicator.allgather({ rank: world.rank, number: made++, has })
+  const all = await agree(ranks, Promise.resolve({ rank: world.rank, number: made++, has })).catch((error: unknown) => {
+    closeFile(file)
+    throw error
+  })
   const isEverywhere = (index: number): boolean => all.every((each) => each.has[index] === true)
   return {
     members: { name: `${all[0]?.rank},${all[0]?.number}`, ranks: all.map(({ rank }) => rank) },

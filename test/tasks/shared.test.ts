@@ -1,3 +1,6 @@
+import { mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { expect } from 'chai'
 import { program as launched, zmpirun } from '../support/zmpirun.ts'
@@ -137,6 +140,19 @@ describe('shared state', function () {
   it('says nothing while a timer may still put the items @more', async () => {
     const { stdout, stderr, code } = await zmpirun(['-n', '2', '--no-label', program('no-item.ts'), 'later'])
     expect([stdout, stderr, code]).to.deep.equal(['1\n1\n', '', 0])
+  })
+
+  it('is made by one collective call, as is resume(), so that other collectives may begin meanwhile', async () => {
+    const directory = mkdtempSync(join(tmpdir(), 'zmpi-beside-'))
+    const { stdout, stderr, code } = await zmpirun([
+      '-n',
+      '3',
+      '--no-label',
+      program('beside-collectives.ts'),
+      directory,
+    ])
+    rmSync(directory, { recursive: true })
+    expect([stderr, stdout, code]).to.deep.equal(['', 'counter\nlock\nqueue\nremoteArray\nresume\n', 0])
   })
 
   it('tells all ranks that they share different things @more', async () => {

@@ -1,24 +1,24 @@
-/** Calls that all ranks make together, with several collectives one after the other. */
-import { session } from '../bootstrap/world.ts'
-import { refusal } from '../errors.ts'
-import { hostName, MpiError, world, type Communicator } from '../index.ts'
-import { checkSpelling } from '../nearest.ts'
+/**
+ * Calls that all ranks make together, and that need several steps, such as `counter()`, `lines()` and `resume()`. For the program,
+ * such a call is one collective. If the steps ran on the program's communicator, each rank would mix them with the program's next
+ * collectives in another order.
+ */
+import { hostName, MpiError, type Communicator } from './index.ts'
 
 /**
  * Calls a function with a communicator that only this call uses: the program may call other collectives meanwhile. All ranks
  * call it in the same order as other collectives.
- * @param name of the function that the program has called, for errors and reports
+ * @param call as the program has made it, such as `counter(10)`, for errors and reports
  */
 export async function together<T>(
-  name: string,
+  call: string,
   communicator: Communicator,
   work: (own: Communicator) => Promise<T>,
 ): Promise<T> {
   if (communicator.size === 1) return work(communicator)
-  if (session.isServing && communicator === world) warnOfTask(name)
   const named: { duplicate(call: { readonly reportedCall: string }): Promise<Communicator> } = communicator
-  const own = await named.duplicate({ reportedCall: `${name}()` }).catch((error: Error) => {
-    error.message = error.message.replace(/^duplicate\(.*?\)/, `${name}()`)
+  const own = await named.duplicate({ reportedCall: call }).catch((error: Error) => {
+    error.message = error.message.replace(/^duplicate\(.*?\)/, call)
     throw error
   })
   try {
@@ -26,15 +26,6 @@ export async function together<T>(
   } finally {
     await own.free()
   }
-}
-
-let hasWarned = false
-
-/** No deadlock is reported in a started pool, and other calls of the task would each get a share of the file. */
-function warnOfTask(name: string): void {
-  const text = `${name}() in a task waits for all ranks of the pool, and has only this rank's share of the file; next: pass the communicator self as its last argument`
-  if (!hasWarned) process.stderr.write(`zmpi: warning: ${text}\n`)
-  hasWarned = true
 }
 
 type StepOutcome<T> = { readonly value: T } | { readonly error: unknown; readonly host: string }
@@ -82,18 +73,4 @@ export async function fromRoot<T>(communicator: Communicator, work: () => Promis
   await Promise.all(sends)
   if ('error' in outcome) throw outcome.error
   return outcome.value
-}
-
-/**
- * Refuses a communicator in place of the options, a misspelt option, and anything else in place of the communicator.
- * @param call its beginning, such as `rows(path`
- */
-export function checkCall(call: string, options: object, known: readonly string[], communicator: unknown): void {
-  if (!('allgather' in Object(communicator)))
-    throw new TypeError(refusal('communicator', communicator, 'a communicator, such as world'))
-  if (typeof options !== 'object' || options === null)
-    throw new TypeError(refusal('options', options, `an object with ${known.join(', ')}`))
-  if ('allgather' in options)
-    throw new TypeError(`the options come before the communicator; legal: ${call}, {}, communicator)`)
-  checkSpelling(call, options, known)
 }
