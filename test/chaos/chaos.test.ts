@@ -5,6 +5,7 @@ import { MEMORY_LENGTHS, runOverMemory } from './over-memory.ts'
 import { PROCESS_LENGTHS, runOverProcesses } from './over-processes.ts'
 import { runPool } from './pools.ts'
 import type { Program } from './program.ts'
+import { runSurvivors } from './survivors.ts'
 
 /** `npm run chaos` is the long form of this. */
 describe('random programs see nothing but what MPI allows, and are stuck exactly when the model is, @more', function () {
@@ -46,5 +47,14 @@ describe('random calls and maps keep the promises of a pool @more', function () 
   for (let seed = 1; seed <= 8; seed++)
     it(`with the settings of seed ${seed}`, async () => {
       expect(await runPool(seed), `npm run chaos -- --over pool --seed ${seed}`).to.equal(undefined)
+    })
+})
+
+describe('random collective calls end on all living ranks @more', function () {
+  this.timeout(120_000)
+
+  for (const seed of [1, 2, 11, 20, 33, 60])
+    it(`with the calls of seed ${seed}`, async () => {
+      expect(await runSurvivors(seed), `npm run chaos -- --over survivors --seed ${seed}`).to.equal(undefined)
     })
 })

@@ -9,6 +9,7 @@ import { PROCESS_LENGTHS, runOverProcesses } from './over-processes.ts'
 import { runPool } from './pools.ts'
 import { programText, type Program } from './program.ts'
 import { shrink } from './shrink.ts'
+import { runSurvivors } from './survivors.ts'
 
 const USAGE = `npm run chaos -- [options]
 
@@ -17,6 +18,7 @@ const USAGE = `npm run chaos -- [options]
   --over WAYS     memory: all ranks in this process; shm, zmq, lines: real ones (memory,shm,zmq,lines)
                   resume: interrupts jobs that go on from saved state
                   pool: random calls and maps on pools with random settings
+                  survivors: random collective calls, while a rank dies and the others go on
   --program N     only the program of this seed, as a failure names it
   --repeats N     so many times (1)
   --show          prints the program
@@ -71,12 +73,12 @@ async function main(): Promise<boolean> {
   for (const name of ['minutes', 'seed', 'program', 'repeats'] as const)
     if (!(Number(values[name] ?? 0) >= 0))
       throw new RangeError(`--${name} ${values[name]}: legal is a number from 0 on`)
-  if (values.over === 'resume' || values.over === 'pool')
-    return await runSeries(values.over, Number(values.seed), Number(values.minutes))
+  if (Object.hasOwn(SERIES, values.over))
+    return await runSeries(values.over as keyof typeof SERIES, Number(values.seed), Number(values.minutes))
   const ways = values.over.split(',').map((name) => {
     const way = WAYS.find((known) => known === name)
-    if (way === undefined) throw new RangeError(`--over ${name}: legal are ${WAYS.join(', ')}, or resume or pool alone`)
-    return way
+    if (way !== undefined) return way
+    throw new RangeError(`--over ${name}: legal are ${WAYS.join(', ')}, or one of ${Object.keys(SERIES).join(', ')}`)
   })
   if (values.program !== undefined)
     return await again(Number(values.program), ways, Number(values.repeats), values.show)
@@ -87,6 +89,7 @@ async function main(): Promise<boolean> {
 const SERIES = {
   resume: { runJob: runInterrupted, success: 'interrupted jobs had the results of undisturbed ones' },
   pool: { runJob: runPool, success: 'pools have kept their promises' },
+  survivors: { runJob: runSurvivors, success: 'jobs have ended all their collective calls' },
 }
 
 async function runSeries(name: keyof typeof SERIES, first: number, minutes: number): Promise<boolean> {

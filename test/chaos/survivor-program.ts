@@ -1,0 +1,120 @@
+/**
+ * Makes random collective calls, some of them at once. With most seeds one rank dies meanwhile, and the others make all their calls
+ * anyway. Each call must end with its right result, or with an error that names the dead rank.
+ * Prints `well` on one rank, or the settings and each broken promise.
+ *
+ * Argument: the seed. The working directory has a file `lines.txt` with one line, and takes the files that the program writes.
+ */
+import { inspect, isDeepStrictEqual } from 'node:util'
+import { allowFailure, isMpiError, Op, self, world, type Communicator } from 'zmpi'
+import { lines, readArray, writeArray } from 'zmpi/files'
+import { counter, lock, queue, remoteArray } from 'zmpi/shared'
+import { Random } from '../support/random.ts'
+import { COLLECTIVES, inputOf } from './collectives.ts'
+
+const random = new Random(Number(process.argv[2]))
+const everyone = Array.from({ length: world.size }, (_, rank) => rank)
+const steps = 5 + random.below(60)
+const settings = {
+  victim: random.below(world.size),
+  /** Behind the last step in one seed of five. */
+  lastStep: random.chance(0.2) ? steps : random.below(steps),
+  death: random.pick(['at once', 'in the next turn', 'after 2 ms', 'by exit'] as const),
+  /** After about 100 calls, the ranks of one host use the board. */
+  earlierCalls: random.pick([0, 0, 97, 130]),
+  isDuplicate: random.chance(0.25),
+  /** The calls that may be unfinished when another one begins. */
+  overlap: random.pick([0, 0, 2, 5]),
+}
+
+/** Makes a call, and resolves with true if its result is right. The call must begin before the first `await`. */
+type Call = (comm: Communicator, step: number) => Promise<boolean>
+
+/** Calls that zmpi makes of several messages or collectives. */
+const COMPOSED: Readonly<Record<string, Call>> = {
+  duplicate: async (comm) => (await comm.duplicate()).rank === comm.rank,
+  split: async (comm) => (await comm.split(comm.rank % 2))?.rank === comm.rank >> 1,
+  counter: async (comm, step) => {
+    const number = await (await counter(100 * step, comm)).add()
+    return number >= 100 * step && number < 100 * step + comm.size
+  },
+  lock: async (comm) => (await lock(comm)).run(() => true),
+  queue: async (comm, step) => {
+    const items = await queue(comm)
+    await items.put(step)
+    return (await items.take()) === step
+  },
+  remoteArray: async (comm, step) => {
+    const array = await remoteArray(Int32Array, comm.size, comm)
+    await array.add(Int32Array.of(step), comm.rank)
+    return (await array.get())[comm.rank] === step
+  },
+  lines: async (comm) => {
+    for await (const line of lines('lines.txt', comm)) if (line !== 'one line') return false
+    return true
+  },
+  writeArray: async (comm, step) => {
+    await writeArray(`${step}.npy`, Int32Array.of(comm.rank), {}, comm)
+    return isDeepStrictEqual((await readArray(`${step}.npy`, {}, self)).array, Int32Array.from(everyone))
+  },
+}
+
+/** A random call, with its name, and how often the program repeats it. Repeated calls take other ways than single ones. */
+function choose(): readonly [name: string, call: Call, repeats: number] {
+  if (random.chance(0.3)) return [...random.pick(Object.entries(COMPOSED)), 1]
+  const [name, { call, result }] = random.pick(Object.entries(COLLECTIVES))
+  // Some collectives of the table turn their input into a plain array, which is slow.
+  const length = random.pick([1, 3, 1000, 20_000, /Into$|^allreduce$|^broadcast$/.test(name) ? 300_000 : 7])
+  const details = { name, root: random.below(world.size), length, makes: [], colors: [], keys: [] }
+  const check: Call = async (comm, step) => {
+    const input = (rank: number): Int32Array => inputOf(0, step, rank, length)
+    return isDeepStrictEqual(
+      await call(comm, input(comm.rank), details),
+      result(everyone.map(input), comm.rank, details),
+    )
+  }
+  return [`${name} of ${length}`, check, length <= 1000 && random.chance(0.15) ? 90 : 1]
+}
+
+function die(how: typeof settings.death): void {
+  if (how === 'by exit') process.exit()
+  else if (how === 'at once') process.kill(process.pid, 'SIGKILL')
+  else if (how === 'in the next turn') setImmediate(die, 'at once')
+  else setTimeout(die, 2, 'at once')
+}
+
+const problems = new Set<string>()
+
+function checkError(name: string, error: unknown): void {
+  const isDeparture = isMpiError(error) && (error.code === 'ERR_RANK_FAILED' || error.code === 'ERR_RANK_EXITED')
+  if (!isDeparture || error.peer !== settings.victim || settings.lastStep === steps)
+    problems.add(`${name}: ${inspect(error)}`)
+}
+
+allowFailure()
+const comm = settings.isDuplicate ? await world.duplicate() : world
+for (let call = 0; call < settings.earlierCalls; call++) await comm.barrier()
+// No rank dies before all have allowed it.
+await comm.barrier()
+
+/** They never reject. */
+const unfinished: Promise<unknown>[] = []
+for (let step = 0, number = 0; step < steps; step++) {
+  const [name, call, repeats] = choose()
+  if (world.rank === settings.victim && step === settings.lastStep) die(settings.death)
+  for (let repeat = 0; repeat < repeats; repeat++) {
+    const label = `step ${step}, ${name}`
+    const checked = call(comm, number++).then((isRight) => isRight || problems.add(`${label}: a wrong result`))
+    unfinished.push(checked.catch((error: unknown) => checkError(label, error)))
+    // All ranks wait for the same call.
+    if (unfinished.length > settings.overlap) await unfinished.splice(random.below(unfinished.length), 1)[0]
+  }
+}
+await Promise.all(unfinished)
+if (world.rank === settings.victim && settings.lastStep < steps) die('at once')
+allowFailure(false)
+
+if (problems.size > 0) console.log([`rank ${world.rank} with ${JSON.stringify(settings)}`, ...problems].join('\n'))
+// The living ranks can still work together.
+const living = await world.subset(everyone.filter((rank) => rank !== settings.victim || settings.lastStep === steps))
+if ((await living?.reduce(problems.size, Op.sum)) === 0) console.log('well')
