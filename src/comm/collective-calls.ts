@@ -169,6 +169,8 @@ export class CollectiveCalls {
       return ended
     }
     return ended.catch((error: unknown) => {
+      // If a rank has left, the call ends on all others, as one without limits does.
+      if (isDepartureError(error)) throw error
       this.#history.gaveUp(call, error instanceof Error ? error.message : String(error))
       const { name } = this.#context
       const text = `${name}: a collective was given up here before (${operation}), so the ranks may disagree; what may be given up needs a communicator of its own, made before by duplicate()`

@@ -19,6 +19,8 @@ const isEach = (list: readonly number[] | undefined): boolean => list?.every((on
 /** Each call resolves with true if its result is right. `length` is that of its arrays. */
 const CALLS: Readonly<Record<string, (comm: Communicator, length: number) => Promise<boolean>>> = {
   barrier: (comm) => comm.barrier().then(() => true),
+  'broadcast with a signal': async (comm, length) =>
+    holds(await comm.broadcast(filled(length, comm.rank), 1, { signal: new AbortController().signal }), 1),
   broadcast: async (comm, length) => holds(await comm.broadcast(filled(length, comm.rank), 1), 1),
   broadcastInto: async (comm, length) => {
     const target = filled(length, comm.rank)
