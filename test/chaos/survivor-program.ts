@@ -6,19 +6,21 @@
  * Argument: the seed. The working directory has a file `lines.txt` with one line, and takes the files that the program writes.
  */
 import { inspect, isDeepStrictEqual } from 'node:util'
-import { allowFailure, isMpiError, Op, self, world, type Communicator } from 'zmpi'
+import { allowFailure, isMpiError, Op, part, self, world, type Communicator } from 'zmpi'
 import { lines, readArray, writeArray } from 'zmpi/files'
 import { counter, lock, queue, remoteArray } from 'zmpi/shared'
 import { Random } from '../support/random.ts'
 import { COLLECTIVES, inputOf } from './collectives.ts'
 
 const random = new Random(Number(process.argv[2]))
+/** The ranks differ in which of their unfinished calls they wait for. */
+const ownRandom = new Random(random.word() + world.rank)
 const everyone = Array.from({ length: world.size }, (_, rank) => rank)
 const steps = 5 + random.below(60)
 const settings = {
   victim: random.below(world.size),
-  /** Behind the last step in one seed of five. */
-  lastStep: random.chance(0.2) ? steps : random.below(steps),
+  hasDeath: random.chance(0.8),
+  lastStep: random.below(steps),
   death: random.pick(['at once', 'in the next turn', 'after 2 ms', 'by exit'] as const),
   /** After about 100 calls, the ranks of one host use the board. */
   earlierCalls: random.pick([0, 0, 97, 130]),
@@ -27,12 +29,36 @@ const settings = {
   overlap: random.pick([0, 0, 2, 5]),
 }
 
+const isVictim = (rank: number): boolean => settings.hasDeath && rank === settings.victim
+
 /** Makes a call, and resolves with true if its result is right. The call must begin before the first `await`. */
 type Call = (comm: Communicator, step: number) => Promise<boolean>
 
-/** Calls that zmpi makes of several messages or collectives. */
-const COMPOSED: Readonly<Record<string, Call>> = {
-  duplicate: async (comm) => (await comm.duplicate()).rank === comm.rank,
+/**
+ * The calls that `COLLECTIVES` lacks. Most of them have several steps. If a rank dies, only some ranks may get a new communicator, so
+ * then the program does not use it.
+ */
+const OTHER_CALLS: Readonly<Record<string, Call>> = {
+  number: async (comm, step) => (await comm.allreduce(step + comm.rank, Op.max)) === step + comm.size - 1,
+  limited: async (comm, step) => (await comm.broadcast(step + comm.rank, 1, { timeout: 90_000 })) === step + 1,
+  part: async (comm, step) => {
+    const array = Int32Array.of(step, -1, comm.rank)
+    await comm.allreduceInto(part(array, { shape: [2], strides: [2] }), Op.max)
+    return isDeepStrictEqual(array, Int32Array.of(step, -1, comm.size - 1))
+  },
+  exchange: async (comm) => {
+    const ring = await comm.cartesian([0], { periodic: true })
+    const { source, destination } = ring.shift(0)
+    if (settings.hasDeath) return true
+    return isDeepStrictEqual(await ring.exchange([comm.rank, comm.rank]), [source, destination])
+  },
+  subset: async (comm) => (await comm.subset([2, 0]))?.rank === [1, undefined, 0][comm.rank],
+  splitByHost: async (comm) => (await comm.splitByHost()).rank <= comm.rank,
+  duplicate: async (comm) => {
+    const other = await comm.duplicate()
+    if (settings.hasDeath) return true
+    return isDeepStrictEqual(await other.allgather(other.rank).finally(() => other.free()), everyone)
+  },
   split: async (comm) => (await comm.split(comm.rank % 2))?.rank === comm.rank >> 1,
   counter: async (comm, step) => {
     const number = await (await counter(100 * step, comm)).add()
@@ -61,7 +87,7 @@ const COMPOSED: Readonly<Record<string, Call>> = {
 
 /** A random call, with its name, and how often the program repeats it. Repeated calls take other ways than single ones. */
 function choose(): readonly [name: string, call: Call, repeats: number] {
-  if (random.chance(0.3)) return [...random.pick(Object.entries(COMPOSED)), 1]
+  if (random.chance(0.4)) return [...random.pick(Object.entries(OTHER_CALLS)), random.pick([1, 1, 3])]
   const [name, { call, result }] = random.pick(Object.entries(COLLECTIVES))
   // Some collectives of the table turn their input into a plain array, which is slow.
   const length = random.pick([1, 3, 1000, 20_000, /Into$|^allreduce$|^broadcast$/.test(name) ? 300_000 : 7])
@@ -87,8 +113,7 @@ const problems = new Set<string>()
 
 function checkError(name: string, error: unknown): void {
   const isDeparture = isMpiError(error) && (error.code === 'ERR_RANK_FAILED' || error.code === 'ERR_RANK_EXITED')
-  if (!isDeparture || error.peer !== settings.victim || settings.lastStep === steps)
-    problems.add(`${name}: ${inspect(error)}`)
+  if (!isDeparture || error.peer !== settings.victim || !settings.hasDeath) problems.add(`${name}: ${inspect(error)}`)
 }
 
 allowFailure()
@@ -101,20 +126,20 @@ await comm.barrier()
 const unfinished: Promise<unknown>[] = []
 for (let step = 0, number = 0; step < steps; step++) {
   const [name, call, repeats] = choose()
-  if (world.rank === settings.victim && step === settings.lastStep) die(settings.death)
+  if (isVictim(world.rank) && step === settings.lastStep) die(settings.death)
   for (let repeat = 0; repeat < repeats; repeat++) {
     const label = `step ${step}, ${name}`
     const checked = call(comm, number++).then((isRight) => isRight || problems.add(`${label}: a wrong result`))
     unfinished.push(checked.catch((error: unknown) => checkError(label, error)))
-    // All ranks wait for the same call.
-    if (unfinished.length > settings.overlap) await unfinished.splice(random.below(unfinished.length), 1)[0]
+    if (unfinished.length > ownRandom.below(settings.overlap + 1))
+      await unfinished.splice(ownRandom.below(unfinished.length), 1)[0]
   }
 }
 await Promise.all(unfinished)
-if (world.rank === settings.victim && settings.lastStep < steps) die('at once')
+if (isVictim(world.rank)) die('at once')
 allowFailure(false)
 
 if (problems.size > 0) console.log([`rank ${world.rank} with ${JSON.stringify(settings)}`, ...problems].join('\n'))
 // The living ranks can still work together.
-const living = await world.subset(everyone.filter((rank) => rank !== settings.victim || settings.lastStep === steps))
+const living = await world.subset(everyone.filter((rank) => !isVictim(rank)))
 if ((await living?.reduce(problems.size, Op.sum)) === 0) console.log('well')
