@@ -57,7 +57,9 @@ const OTHER_CALLS: Readonly<Record<string, Call>> = {
   duplicate: async (comm) => {
     const other = await comm.duplicate()
     if (settings.hasDeath) return true
-    return isDeepStrictEqual(await other.allgather(other.rank).finally(() => other.free()), everyone)
+    const ranks = await other.allgather(other.rank)
+    await other.free()
+    return isDeepStrictEqual(ranks, everyone)
   },
   split: async (comm) => (await comm.split(comm.rank % 2))?.rank === comm.rank >> 1,
   counter: async (comm, step) => {
