@@ -167,9 +167,9 @@ export class RankSession {
     }
   }
 
-  /** Waits for an order about saved state. If all ranks wait for each other meanwhile, the launcher notices. */
-  untilOrdered<T>(operation: string, site: CallSite, order: Promise<T>): Promise<T> {
-    return this.during(this.untilChanged(operation, site, order))
+  /** Like `untilChanged`, for a promise that does not come from `ask`. */
+  untilSettled<T>(operation: string, site: CallSite, promise: Promise<T>, limits?: Limits): Promise<T> {
+    return this.during(this.untilChanged(operation, site, promise, limits))
   }
 
   /** Until this is over, the process lives, and does not count as one that only a message can wake. */

@@ -94,6 +94,10 @@ export class DeferredSession implements Process {
     return (this.#session ?? this.#begin()).untilChanged(operation, site, change, limits)
   }
 
+  untilSettled<T>(operation: string, site: CallSite, promise: Promise<T>, limits?: Limits): Promise<T> {
+    return (this.#session ?? this.#begin()).untilSettled(operation, site, promise, limits)
+  }
+
   /** Whether only the connection to the launcher keeps this process alive. */
   isIdle(): Promise<boolean> {
     return (this.#session ?? this.#begin()).isIdle()

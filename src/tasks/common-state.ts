@@ -212,6 +212,13 @@ export async function giveTurn(): Promise<void> {
   turned = now
 }
 
+/** Tells `--stats` and `--trace` that a call begins to wait. Returns the function that ends the wait. */
+function publishWait(operation: keyof Changes, communicator: Communicator): () => void {
+  let end = (): void => {}
+  channel('zmpi.wait').publish({ operation, communicator, change: new Promise<void>((resolve) => (end = resolve)) })
+  return end
+}
+
 let waits = 0
 
 /** Makes a counter, a lock or a queue for the ranks of the communicator. */
@@ -236,42 +243,48 @@ export async function create(kind: 'counter' | 'lock' | 'queue', communicator: C
   /**
    * Makes a change as soon as another rank allows it. Resolves with undefined if none ever will.
    * @param detail for reports
+   * @param turn the first attempt waits for it
    */
   const change = async <T>(
     how: keyof Changes,
     value?: unknown,
     detail = '',
     limits?: ReturnType<typeof session.limits>,
+    turn?: Promise<void>,
   ): Promise<T> => {
     if (isInMemory) session.endpoint()
-    const deadline = limits?.timeout === undefined ? undefined : performance.now() + limits.timeout
-    for (let isOver = false, site = mutex ? undefined : new Error(); ;) {
-      const { count, gone } = endings
-      const make = () => changes[how](pooled.id ?? world.rank, gone, value as never)
-      const exchange = isInMemory || kind !== 'queue' ? undefined : createFile()
-      const sent = exchange ? { ...(value as Item), path: exchange.offer.path } : value
-      const result = mutex ? mutex(make) : await ask(how, gone, sent)
-      closeFile(exchange?.file)
-      // After a wait, its stack may not reach the program.
-      const isWaiting = mustWait(result)
-      if (isWaiting) site ??= new Error()
-      await giveTurn()
-      if (!isWaiting) return result as T
-      if (isOver) return (items.file = closeFile(items.file)) as T
-      const number = waits++
-      const changed = ask('wait', count, number, result.afterWake) as Promise<Endings | undefined>
-      // `--stats` and `--trace` listen.
-      channel('zmpi.wait').publish({ operation: how, communicator, change: changed })
-      const text = `${how}() of a ${kind}${detail}`
-      try {
-        const now = await session.untilChanged(text, site as Error, changed, limits && { ...limits, deadline })
+    if (limits?.timeout !== undefined) limits = { ...limits, deadline: performance.now() + limits.timeout }
+    const text = `${how}() of a ${kind}${detail}`
+    // After a wait, the stack may not reach the program.
+    let site = mutex && !turn ? undefined : new Error()
+    let endWait = turn && publishWait(how, communicator)
+    try {
+      if (turn) await session.untilSettled(text, site as Error, turn, limits)
+      for (let isOver = false; ;) {
+        const { count, gone } = endings
+        const make = () => changes[how](pooled.id ?? world.rank, gone, value as never)
+        const exchange = isInMemory || kind !== 'queue' ? undefined : createFile()
+        const sent = exchange ? { ...(value as Item), path: exchange.offer.path } : value
+        const result = mutex ? mutex(make) : await ask(how, gone, sent)
+        closeFile(exchange?.file)
+        const isWaiting = mustWait(result)
+        if (isWaiting) site ??= new Error()
+        await giveTurn()
+        if (!isWaiting) return result as T
+        if (isOver) return (items.file = closeFile(items.file)) as T
+        const number = waits++
+        const changed = ask('wait', count, number, result.afterWake) as Promise<Endings | undefined>
+        endWait ??= publishWait(how, communicator)
+        const now = await session.untilChanged(text, site as Error, changed, limits).catch((error: unknown) => {
+          // Otherwise a change would wake this rank, and no other one.
+          ask('giveUp', number).catch(() => {})
+          throw error
+        })
         isOver = now === undefined
         endings = now ?? endings
-      } catch (error) {
-        // Otherwise a change would wake this rank, and no other one.
-        ask('giveUp', number).catch(() => {})
-        throw error
       }
+    } finally {
+      endWait?.()
     }
   }
   return { name: shared.members.name, ask, change, learn }

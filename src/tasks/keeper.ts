@@ -42,10 +42,11 @@ interface QueueItems {
  * @param wake ends the wait of one rank. It gets the number of this wake
  */
 export function createChanges(words: Words, items: QueueItems, wake: (number: number) => void) {
-  const wakeOne = (): void => {
-    if (words[WAITING] === 0) return
+  const wakeOne = (): boolean => {
+    if (words[WAITING] === 0) return false
     words[WAITING]--
     wake(++words[WAKES])
+    return true
   }
   const wait = (): MustWait => {
     words[WAITING]++
@@ -71,10 +72,10 @@ export function createChanges(words: Words, items: QueueItems, wake: (number: nu
     },
     acquire: (rank: number, gone: readonly number[]) => give(rank, gone) ?? wait(),
     tryAcquire: (rank: number, gone: readonly number[]) => give(rank, gone) ?? null,
-    release(): true {
+    /** Returns true if another rank may be waiting. */
+    release(): boolean {
       words[VALUE] = 0
-      wakeOne()
-      return true
+      return wakeOne()
     },
     put(_rank: number, _gone: readonly number[], item: Sized) {
       items.set(words[TAIL], item)

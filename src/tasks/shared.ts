@@ -68,18 +68,65 @@ export async function counter(start = 0, communicator: Communicator = world): Pr
   }
 }
 
-/** Lets one rank at a time do something. */
+/**
+ * A rank that asks for a lock again at once would get it before a waiting rank has woken up. So while others wait, it leaves the lock
+ * to them for `YIELD` milliseconds, at most once in `YIELD_PERIOD`. A strict order would make each short turn as slow as a wake.
+ */
+const [YIELD, YIELD_PERIOD] = [1, 20]
+
+/** The calls of this rank that want one lock, in their order. Only the first one competes with other ranks. */
+class LockCalls {
+  #hasFirst = false
+  /** Each function makes its call the first one. */
+  readonly #waiting = new Set<() => void>()
+  #yielded = -Infinity
+
+  /**
+   * Calls `acquire` with a promise of its turn, or with undefined if that has come. If it resolves, its turn lasts until `next`.
+   */
+  async add<T>(acquire: (turn: Promise<void> | undefined) => Promise<T>): Promise<T> {
+    let begin = (): void => {}
+    const turn = this.#hasFirst ? new Promise<void>((resolve) => this.#waiting.add((begin = resolve))) : undefined
+    this.#hasFirst = true
+    try {
+      return await acquire(turn)
+    } catch (error) {
+      if (!this.#waiting.delete(begin)) this.next(false)
+      throw error
+    }
+  }
+
+  /** The first call is over. @param isWanted another rank waits for the lock */
+  next(isWanted: boolean): void {
+    if (isWanted && performance.now() - this.#yielded > YIELD_PERIOD) {
+      this.#yielded = performance.now()
+      return void pause(YIELD).then(() => this.next(false))
+    }
+    const [begin] = this.#waiting
+    this.#hasFirst = begin !== undefined
+    if (begin !== undefined && this.#waiting.delete(begin)) begin()
+  }
+}
+
+/** Lets one rank at a time do something. The calls of a rank get the lock in their order. */
 export async function lock(communicator: Communicator = world): Promise<Lock> {
   const { name: number, change, learn } = await create('lock', communicator)
   /** A function that runs with the lock gets this name. So the name is in the stack of all that it calls. */
   const name = `lock ${number}`
   /** Gives the lock back that this rank has. */
   let held: Release | undefined
-  const releaseOf = ({ lostBy }: { readonly lostBy?: number }): Release => {
+  const calls = new LockCalls()
+  /** @param later the calls that wait for this release */
+  const releaseOf = ({ lostBy }: { readonly lostBy?: number }, later?: LockCalls): Release => {
     const release = async (): Promise<void> => {
       if (held !== release) return
       held = undefined
-      await change('release')
+      let isWanted = false
+      try {
+        isWanted = await change<boolean>('release')
+      } finally {
+        later?.next(isWanted)
+      }
     }
     return (held = Object.assign(release, { lostBy: lostBy === undefined ? undefined : lostBy % world.size }))
   }
@@ -87,9 +134,11 @@ export async function lock(communicator: Communicator = world): Promise<Lock> {
     const limits = session.limits('acquire', options)
     if (limits?.signal?.aborted === true) throw abortedBefore('acquire() of a lock', limits.signal)
     const detail = held && ' that this rank has itself'
-    const acquired = change<{ readonly lostBy?: number }>('acquire', undefined, detail, limits)
+    const acquired = calls.add((turn) =>
+      change<{ readonly lostBy?: number }>('acquire', undefined, detail, limits, turn),
+    )
     if (held && limits === undefined) warnOfOwnLock(name, acquired)
-    return releaseOf(await acquired)
+    return releaseOf(await acquired, calls)
   }
   return {
     acquire,

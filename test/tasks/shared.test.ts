@@ -107,6 +107,11 @@ describe('shared state', function () {
       expect(code).to.equal(70)
     })
 
+  it('gives a lock to the calls of a rank in their order, and leaves it to another rank that waits', async () => {
+    const { stdout, stderr, code } = await zmpirun(['-n', '2', '--no-label', program('lock-turns.ts')])
+    expect([stderr, stdout, code]).to.deep.equal(['', 'a b c\nleft the lock to the rank that waits\n', 0])
+  })
+
   it('lets functions of one rank take turns with a lock @more', async () => {
     const { stdout, stderr, code } = await zmpirun(['-n', '2', '--no-label', program('own-lock.ts'), 'turns'])
     expect([stderr, stdout, code]).to.deep.equal(['', 'went on\n', 0])
