@@ -143,7 +143,9 @@ function createWorld(): { session: DeferredSession; world: Communicator; self: C
   const recorded = started === undefined ? undefined : process.env['ZMPI_RECORD']
   if (recorded !== undefined) {
     const { record } = loadLate(import.meta.url, '../insight/recorder.js') as typeof Recorder
-    record(RankCommunicator.prototype, session, () => describeCallSite(captureCallSite()), Number(recorded))
+    // The frames of the recorder come on top of those of the call.
+    const findPlace = (): string | undefined => describeCallSite(captureCallSite(24))
+    record(RankCommunicator.prototype, session, findPlace, Number(recorded))
   }
   const everybody = new Group(Array.from({ length: size }, (_, rank) => rank))
   return {

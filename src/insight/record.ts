@@ -45,6 +45,22 @@ export const RECORDED = [
   'allreduceInto',
   'exchange',
   'exchangeInto',
+  'duplicate',
+  'split',
+  'splitByHost',
+  'subset',
+  'cartesian',
+  'subgrid',
+  // Functions that make a communicator for their steps.
+  'counter',
+  'lock',
+  'queue',
+  'sharedArray',
+  'remoteArray',
+  'lines',
+  'rows',
+  'writeArray',
+  'resume',
 ] as const
 
 export type RecordedOperation = (typeof RECORDED)[number]

@@ -33,7 +33,8 @@ type Method = (this: Communicator, ...values: readonly unknown[]) => unknown
 interface PublishedWait {
   readonly operation: RecordedOperation
   readonly communicator: Communicator
-  readonly change: Promise<unknown>
+  /** Resolves when the wait is over. */
+  readonly change: Promise<void>
 }
 
 interface Launcher {
@@ -110,12 +111,16 @@ export function record(communicators: object, launcher: Launcher, site: () => st
         isWithin = false
       }
     })
-  for (const name of ['duplicate', 'split', 'splitByHost', 'subset', 'cartesian'])
+  replace('duplicate', (communicator, [call], run) => {
+    const { reportedCall } = Object(call) as { readonly reportedCall?: string }
+    const name = RECORDED.find((each) => reportedCall?.startsWith(`${each}(`))
+    return recorder.making(name ?? 'duplicate', communicator, run)
+  })
+  for (const name of ['split', 'splitByHost', 'subset', 'cartesian'] as const)
     replace(name, (communicator, _, run) => recorder.making(name, communicator, run))
   subscribe('zmpi.wait', (message) => {
     const { operation, communicator, change } = message as PublishedWait
-    const over = change.catch(() => {})
-    recorder.watch(operation, communicator, -1, 0, 0, () => over)
+    recorder.watch(operation, communicator, -1, 0, 0, () => change)
   })
 }
 
@@ -189,11 +194,15 @@ class Recorder {
     this.#observer.observe({ entryTypes: ['mark', 'measure'] })
   }
 
-  /** Communicators are made in the same order on all ranks of their parent: so an id needs no message. */
-  making(name: string, parent: Communicator, run: () => unknown): unknown {
+  /**
+   * Communicators are made in the same order on all ranks of their parent: so an id needs no message.
+   * @param name tells apart the communicators that one call makes, if their own names do not
+   */
+  making(operation: RecordedOperation, parent: Communicator, run: () => unknown, name: string = operation): unknown {
+    const made = this.watch(operation, parent, -1, 0, 0, run) as Promise<Communicator | undefined>
     const { id } = this.#communicator(parent)
     const number = ++this.#communicator(parent).made
-    return (run() as Promise<Communicator | undefined>).then((communicator) => {
+    return made.then((communicator) => {
       if (communicator === undefined) return undefined
       this.#introduce(communicator, `${id}/${name}${number}:${communicator.name}`)
       if ('shift' in communicator) this.#recordGrid(communicator as CartesianCommunicator)
@@ -207,7 +216,7 @@ class Recorder {
     grid.subgrid = (kept) => {
       // The subgrids of one call have the same name, but other coordinates.
       const line = grid.coordinates.map((coordinate, dimension) => (kept.includes(dimension) ? '*' : coordinate))
-      return this.making(`subgrid[${line.join()}]`, grid, () => subgrid(kept)) as ReturnType<typeof subgrid>
+      return this.making('subgrid', grid, () => subgrid(kept), `subgrid[${line.join()}]`) as ReturnType<typeof subgrid>
     }
     const neighbours = grid.dimensions.flatMap((_, dimension) => Object.values(grid.shift(dimension)))
     const operations = grid as unknown as Record<string, Method>
@@ -329,7 +338,7 @@ class Recorder {
 
   /** The number of the place where the program has made this call, or the latest one of its kind. */
   #place(code: number, peer: number, tag: number, now: number): number {
-    const kind = code + 32 * ((peer + 1) * 1024 + (tag & 1023))
+    const kind = code + RECORDED.length * ((peer + 1) * 1024 + (tag & 1023))
     const latest = this.#latest.get(kind)
     if (latest !== undefined && now < this.#nextSearch) return latest
     const text = this.#findPlace() ?? 'zmpi'

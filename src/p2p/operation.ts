@@ -208,10 +208,10 @@ function kindOf(operation: string, peer: number, tag: number): number {
 }
 
 /** Captures the present stack. Costs two microseconds: not for the path of a message that does not wait. */
-export function captureCallSite(): CallSite {
+export function captureCallSite(frames: number = FRAMES): CallSite {
   const limit = Error.stackTraceLimit
   // The program may have frozen Error.
-  Reflect.set(Error, 'stackTraceLimit', FRAMES)
+  Reflect.set(Error, 'stackTraceLimit', frames)
   const site: CallSite = {}
   Error.captureStackTrace(site)
   Reflect.set(Error, 'stackTraceLimit', limit)

@@ -37,6 +37,14 @@ describe('--stats and --trace', () => {
     expect(stderr).to.match(/allreduce at late-rank\.mjs:7: rank 0 comes [\d.]+ ms late to allreduce/)
   })
 
+  it('name the rank that is late to make a communicator or a lock, and the wait for that lock @more', async () => {
+    const { stderr } = await zmpirun(['-n', '2', '--stats', program('late-to-make.mjs')])
+    expect(stderr)
+      .to.match(/split at late-to-make\.mjs:10: rank 1 comes .* late to split/)
+      .and.to.match(/lock at late-to-make\.mjs:12: rank 1 comes .* late to lock/)
+      .and.to.match(/acquire at late-to-make\.mjs:13: /)
+  })
+
   it('name the place at which a rank waits for an item of a queue @more', async () => {
     const waits = fileURLToPath(new URL('../../../test/tasks/programs/waits-for-item.ts', import.meta.url))
     const { stderr } = await zmpirun(['-n', '2', '--stats', waits])
