@@ -15,7 +15,6 @@ export async function together<T>(
   communicator: Communicator,
   work: (own: Communicator) => Promise<T>,
 ): Promise<T> {
-  if (communicator.size === 1) return work(communicator)
   const named: { duplicate(call: { readonly reportedCall: string }): Promise<Communicator> } = communicator
   const own = await named.duplicate({ reportedCall: call }).catch((error: Error) => {
     error.message = error.message.replace(/^duplicate\(.*?\)/, call)

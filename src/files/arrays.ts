@@ -7,10 +7,10 @@ import { checkIntegers, refusal } from '../errors.ts'
 import { pause } from '../globals.ts'
 import { balancedBlock, hostName, world, type Communicator, type Part, type TypedArray } from '../index.ts'
 import type { TypedArrayConstructor } from '../tasks/shared.ts'
-import { agree, fromRoot, together } from '../together.ts'
+import { agree, fromRoot } from '../together.ts'
 import { loadNative } from '../transport/native.ts'
 import { bytesOf, isTypedArray, TYPED_ARRAYS } from '../wire/types.ts'
-import { checkCall, warnInTask } from './arguments.ts'
+import { checkCall, onAllRanks } from './calls.ts'
 import * as npy from './npy.ts'
 
 export interface WriteArrayOptions {
@@ -53,9 +53,8 @@ export async function writeArray(
   const [start, earlier] = [copyOf(options.start), writes.get(communicator)]
   let end: (value: Promise<void> | undefined) => void = () => {}
   writes.set(communicator, new Promise((resolve) => (end = resolve)))
-  warnInTask('writeArray', communicator)
   try {
-    await together('writeArray()', communicator, async (own) => {
+    await onAllRanks('writeArray', communicator, async (own) => {
       await earlier
       await writeBlock(path, block, start, own)
     })

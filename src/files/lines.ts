@@ -4,8 +4,8 @@ import { closeSync, fstatSync, openSync, readSync, statSync } from 'node:fs'
 import { open, type FileHandle } from 'node:fs/promises'
 import { crc32 } from 'node:zlib'
 import { world, type Communicator } from '../index.ts'
-import { agree, fromRoot, together } from '../together.ts'
-import { checkCall, warnInTask } from './arguments.ts'
+import { agree, fromRoot } from '../together.ts'
+import { checkCall, onAllRanks } from './calls.ts'
 
 export interface LinesOptions {
   /** A name that `TextDecoder` knows, such as `latin1`, except UTF-16 and ISO-2022-JP. @default utf-8 */
@@ -65,8 +65,7 @@ export function readTogether<P, E>(
   const decoder = decoderOf(encoding)
   // Lines that are appended after the call do not belong to it.
   const look = communicator.rank === 0 ? lookAt(path) : undefined
-  warnInTask(name, communicator)
-  const prepared = together(`${name}()`, communicator, async (own) => {
+  const prepared = onAllRanks(name, communicator, async (own) => {
     const bounds = await fromRoot(own, () => look as Promise<Bounds>)
     const step = async (): Promise<P> => {
       const file = await openAgain(path, bounds)

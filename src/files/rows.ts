@@ -8,7 +8,7 @@
  */
 import { world, type Communicator } from '../index.ts'
 import { readTogether, type TextFile } from './lines.ts'
-import { checkCall } from './arguments.ts'
+import { checkCall } from './calls.ts'
 
 export interface TableOptions<Name extends string = string> {
   /** The line with the names, from 1. @default the first row */

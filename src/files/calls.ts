@@ -1,8 +1,9 @@
-/** Checks the arguments that all functions of `zmpi/files` have in common. */
+/** The beginning that the functions of `zmpi/files` have in common: they check their arguments, and meet the other ranks. */
 import { session } from '../bootstrap/world.ts'
 import { refusal } from '../errors.ts'
 import { world, type Communicator } from '../index.ts'
 import { checkSpelling } from '../nearest.ts'
+import { together } from '../together.ts'
 
 /**
  * Refuses a communicator in place of the options, a misspelt option, and anything else in place of the communicator.
@@ -18,12 +19,22 @@ export function checkCall(call: string, options: object, known: readonly string[
   checkSpelling(call, options, known)
 }
 
+/** Calls `work` on all ranks, as `together` does. One rank alone needs no communication. @param name such as `lines` */
+export function onAllRanks<T>(
+  name: string,
+  communicator: Communicator,
+  work: (own: Communicator) => Promise<T>,
+): Promise<T> {
+  if (communicator.size === 1) return work(communicator)
+  if (session.isServing && communicator === world) warnOfTask(name)
+  return together(`${name}()`, communicator, work)
+}
+
 let hasWarned = false
 
 /** No deadlock is reported in a started pool, and other calls of the task would each get a share of the file. */
-export function warnInTask(name: string, communicator: Communicator): void {
-  if (hasWarned || !session.isServing || communicator !== world || world.size === 1) return
-  hasWarned = true
+function warnOfTask(name: string): void {
   const text = `${name}() in a task waits for all ranks of the pool, and has only this rank's share of the file; next: pass the communicator self as its last argument`
-  process.stderr.write(`zmpi: warning: ${text}\n`)
+  if (!hasWarned) process.stderr.write(`zmpi: warning: ${text}\n`)
+  hasWarned = true
 }
