@@ -134,6 +134,11 @@ export function tryWrite(
   })
 }
 
+/** True for the error of an operation that its timeout or its signal has ended. */
+export function isLimitError(error: unknown): boolean {
+  return error instanceof MpiError && (error.code === 'ERR_TIMEOUT' || error.code === 'ERR_ABORTED')
+}
+
 /** True for the error of an operation that needs a rank which has left. */
 export function isDepartureError(error: unknown): error is MpiError {
   return error instanceof MpiError && (error.code === 'ERR_RANK_EXITED' || error.code === 'ERR_RANK_FAILED')

@@ -22,7 +22,7 @@ import { scatter, scatterInto } from '../collectives/scatter.ts'
 import { Scratch } from '../collectives/scratch.ts'
 import type { Algorithms } from '../collectives/select.ts'
 import type { CollectiveCall, Operation, Signature } from '../collectives/signature.ts'
-import { isDepartureError, MpiError } from '../errors.ts'
+import { isDepartureError, isLimitError, isMpiError, MpiError } from '../errors.ts'
 import { isPromise } from '../globals.ts'
 import type { BoardCollectives, Round } from '../p2p/board-collectives.ts'
 import type { Endpoint } from '../p2p/endpoint.ts'
@@ -236,8 +236,8 @@ class CollectiveChannel implements Channel, Round {
   again: Channel['again'] = undefined
   limits: Limits | undefined = undefined
   site: CallSite | undefined = undefined
-  /** The error of a call that has failed because a rank has left. Then no further message belongs to it. */
-  #failure: MpiError | undefined = undefined
+  /** Rejects with the error that has ended the call. Then no further message belongs to it. */
+  #failure: Promise<never> | undefined = undefined
   readonly #endpoint: Endpoint
   readonly #group: Group
   readonly #boardSwitch: BoardSwitch | undefined
@@ -269,17 +269,28 @@ class CollectiveChannel implements Channel, Round {
     return this.#boardSwitch?.board
   }
 
-  /** A send or receive of this call has failed. If a rank has left, the others must know that this one does not finish its steps. */
-  failed(error: unknown): void {
+  /**
+   * A send or receive has failed. If that ends its call, returns the promise with which all its operations reject. If a rank has left,
+   * the others must know that this one does not finish its steps.
+   */
+  failed(error: unknown, call: number): Promise<never> | undefined {
+    if (this.#failure !== undefined) return this.#failure
+    if (!isDepartureError(error) && !isLimitError(error) && !(isMpiError(error) && error.code === 'ERR_FREED'))
+      return undefined
+    const { context } = this
+    const failure = this.#endpoint.failCall(error, (other) => other.context === context && other.tag === call)
     // Nobody waits for this rank if all its messages have begun. Such a channel also serves later calls.
-    if (this.#failure !== undefined || this.mayOverlap || !isDepartureError(error)) return
-    this.#failure = error
-    const lost = this.scope.processOf(error.peer ?? this.rank)
-    this.#endpoint.failedCalls.failedHere(this.context, this.call, this.#group.processes, lost)
+    if (this.mayOverlap) return failure
+    this.#failure = failure
+    if (isDepartureError(error)) {
+      const lost = this.scope.processOf(error.peer ?? this.rank)
+      this.#endpoint.failedCalls.failedHere(context, call, this.#group.processes, lost)
+    }
+    return failure
   }
 
   send(value: unknown, destination: number): Promise<void> {
-    if (this.#failure !== undefined) return Promise.reject(this.#failure)
+    if (this.#failure !== undefined) return this.#failure
     const sent = this.#endpoint.send(
       this.#group.processOf(destination),
       this.context,
@@ -292,8 +303,15 @@ class CollectiveChannel implements Channel, Round {
       this.limits,
       this.site,
     )
-    sent?.catch((error: unknown) => this.failed(error))
-    return sent ?? SENT
+    return sent === undefined ? SENT : this.#watch(sent, this.call)
+  }
+
+  /** Apart from `send`, because a function with closures costs each call their context. */
+  #watch(sent: Promise<void>, call: number): Promise<void> {
+    const watched = sent.catch((error: unknown) => this.failed(error, call) ?? Promise.reject(error))
+    // An algorithm that has failed may not wait for its sends.
+    watched.catch(() => {})
+    return watched
   }
 
   receive(source: number): Promise<unknown> {
@@ -305,7 +323,7 @@ class CollectiveChannel implements Channel, Round {
   }
 
   #receive(source: number, target: TypedArray | undefined): Promise<unknown> {
-    if (this.#failure !== undefined) return Promise.reject(this.#failure)
+    if (this.#failure !== undefined) return this.#failure
     const receive = new PostedReceive(
       this.context,
       this.#group.processOf(source),
@@ -318,6 +336,7 @@ class CollectiveChannel implements Channel, Round {
     )
     receive.site = this.site
     receive.collective = this
+    receive.mayLoseTarget = this.limits !== undefined
     return this.#endpoint.receiveForCollective(receive, this.limits)
   }
 }

@@ -398,11 +398,15 @@ export class RankCommunicator implements Communicator {
     const wanted = target === undefined ? 'value' : 'status'
     const process = source === ANY_SOURCE ? ANY_SOURCE : (processes[source] as number)
     const receive = new PostedReceive(context.id, process, receiveTag, wanted, target, 0, context, operation)
+    receive.mayLoseTarget = sent !== undefined && limits !== undefined
     const received = endpoint.receive(receive, limits)
     if (sent === undefined) return endpoint.sites.isNoting ? endpoint.sites.note(received, operation) : received
     // A later message must not vanish in a receive that nobody waits for.
     sent.catch(() => endpoint.inbox.cancel(receive))
-    const both = Promise.all([received, sent]).then(([result]) => result)
+    const both = Promise.all([received, sent]).then(
+      ([result]) => result,
+      (error: unknown) => endpoint.failCall(error, (other) => other === receive || other.promise === sent),
+    )
     return endpoint.sites.isNoting ? endpoint.sites.note(both, operation) : both
   }
 

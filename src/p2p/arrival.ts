@@ -74,7 +74,7 @@ export class Transfer {
   /** The whole payload: a typed array, the bytes or parts of a serialised value, or undefined when it went into the target. */
   held: unknown = undefined
   /** The memory of the receive that was there when the payload began to come. */
-  readonly #target: TypedArray | undefined
+  #target: TypedArray | undefined
   #memory: Uint8Array | undefined = undefined
   /** The places of a payload that is in parts. */
   #parts: Parts | undefined = undefined
@@ -104,6 +104,12 @@ export class Transfer {
   restart(): void {
     this.received = 0
     if (this.arrival.type === Code.parts) this.held = this.#parts = new Parts(this.arrival.bytes)
+  }
+
+  /** The rest of the payload goes to memory of its own instead of the target. */
+  leaveTarget(): void {
+    if (this.isDirect) this.#memory = undefined
+    this.#target = undefined
   }
 
   /** Where a payload that `isContiguous` goes, exactly as long; allocated when first needed. */

@@ -7,7 +7,7 @@
  * Start reading here: `send` hands a message to the `Peer` of its destination. A packet goes to the `Peer` that sent it, and
  * a message from there to the `Inbox`, which pairs it with a receive.
  */
-import { MpiError } from '../errors.ts'
+import { isLimitError, MpiError } from '../errors.ts'
 import type { Receiver, Transport } from '../transport/transport.ts'
 import type { Body } from '../wire/body.ts'
 import { Codec } from '../wire/codec.ts'
@@ -28,6 +28,8 @@ import type { PostedReceive } from './receive.ts'
 import { MemoryInUse, Outstanding, PollBeforePost, Supervision, type Limits } from './waits.ts'
 
 export type WaitingOperation = PostedReceive | Outgoing
+
+const readsCaller = ({ settled, hasLeft, copy }: Outgoing): boolean => !settled && !hasLeft && copy === undefined
 
 interface EndpointOptions {
   readonly rank: number
@@ -66,7 +68,7 @@ export class Endpoint implements Receiver {
   readonly #delivery: Delivery
   readonly #onLost: Receiver['lost']
   /** Memory of the program that sends read, and that receives will write. */
-  readonly #read = new MemoryInUse<Outgoing>(({ settled, hasLeft, copy }) => !settled && !hasLeft && copy === undefined)
+  readonly #read = new MemoryInUse(readsCaller)
   readonly #written = new MemoryInUse<PostedReceive>(({ isWaiting }) => isWaiting)
   #board: BoardCollectives | undefined = undefined
 
@@ -210,6 +212,29 @@ export class Endpoint implements Receiver {
     this.inbox.postProbe(probe)
     if (this.#departures.isHopeless(probe)) this.#failHopeless(probe)
     return promise
+  }
+
+  /**
+   * A call of several operations has failed. Rejects with its error once the other operations have let go of the caller's memory,
+   * which the program may then use again. So the error waits while a peer reads or writes that memory.
+   */
+  failCall(reason: unknown, isOfCall: (operation: WaitingOperation) => boolean): Promise<never> {
+    const fail = async (): Promise<never> => {
+      // The call may still be beginning its operations.
+      await Promise.resolve()
+      const ends: unknown[] = []
+      for (const receive of [...this.inbox.waiting()].filter(isOfCall)) void stopWriting(receive, failure, true)
+      for (const { transfers, sends } of this.peers) {
+        for (const receive of [...transfers].filter(isOfCall))
+          ends.push(stopWriting(receive, failure, transfers.divert(receive)))
+        for (const send of [...sends].filter(isOfCall)) ends.push(this.#stopReading(send, isLimitError(reason)))
+      }
+      await Promise.allSettled(ends)
+      throw reason
+    }
+    const failure = fail()
+    failure.catch(() => {})
+    return failure
   }
 
   /** The ranks around their board, which the first call opens; undefined if there is none. */
@@ -467,6 +492,17 @@ export class Endpoint implements Receiver {
     else fail()
   }
 
+  /**
+   * Lets a send of a failed call go on from a copy. Returns its promise instead if its payload is being read, or if the timeout or
+   * signal of the call ends it anyway. That copies only what fits into the buffer.
+   */
+  #stopReading(send: Outgoing, isGivenUp: boolean): Promise<void> | undefined {
+    if (!readsCaller(send) || !send.isIntact) return undefined
+    if (send.isMoving || isGivenUp) return send.promise
+    this.#open.detach(send)
+    return undefined
+  }
+
   /** A collective has failed on a process. If that is this one, the call needs no message any more. */
   #callFailed(process: number, context: number, call: number): void {
     const isHere = process === this.rank
@@ -495,4 +531,13 @@ export class Endpoint implements Receiver {
     const text = `${what} ${describeWaiting(waiting, this.sites.of(waiting))} ${uses}`
     return new TypeError(`${text}; legal: await that ${legal}, or call sendReceiveInto()`)
   }
+}
+
+/** Makes a receive of a failed call drop its message. If its target cannot be taken away, returns the promise of its end instead. */
+function stopWriting(receive: PostedReceive, failure: Promise<never>, canDrop: boolean): Promise<unknown> | undefined {
+  const end = receive.disown(failure)
+  if (canDrop) return (receive.target = undefined)
+  // If the sender takes its message back, the receive must not wait for another one.
+  receive.expired ??= { code: 'ERR_ABORTED', text: 'was given up' }
+  return end
 }

@@ -401,6 +401,14 @@ export class Transfers {
     }
   }
 
+  /** Keeps the rest of a payload out of the target of its receive. Returns false if the peer was invited to write there. */
+  divert(receive: PostedReceive): boolean {
+    const transfer = [...this.#transfers.values()].find((each) => each.receive === receive)
+    if (transfer?.isShared === true && transfer.isDirect) return false
+    transfer?.leaveTarget()
+    return true
+  }
+
   /** Receives that wait for their payload. */
   *[Symbol.iterator](): IterableIterator<PostedReceive> {
     for (const { receive } of this.#transfers.values()) if (receive !== undefined) yield receive
@@ -428,9 +436,8 @@ export class Transfers {
       return
     }
     const { transport, rank } = this.#connection
-    const invitation = transfer.isContiguous
-      ? transport.invite?.(rank, arrival.bytes, () => transfer.memory())
-      : undefined
+    const mayInvite = transfer.isContiguous && !(transfer.isDirect && transfer.receive?.mayLoseTarget === true)
+    const invitation = mayInvite ? transport.invite?.(rank, arrival.bytes, () => transfer.memory()) : undefined
     transfer.isShared = invitation !== undefined
     this.#connection.signal(Kind.grant, id, arrival.id, invitation)
     if (arrival.bytes === 0) this.#complete(transfer)

@@ -17,14 +17,17 @@ export class PostedReceive implements Pattern {
   readonly source: number
   readonly tag: number
   readonly wanted: Wanted
-  readonly target: TypedArray | undefined
+  /** Undefined again if its call has failed. */
+  target: TypedArray | undefined
   /** The signature that messages of this collective must have; 0 for point to point. */
   readonly signature: number
   readonly scope: Scope
   readonly operation: string
   site: CallSite | undefined = undefined
-  /** The call of a collective that must know if this receive fails. */
-  collective: { failed(error: unknown): void } | undefined = undefined
+  /** The call of a collective that must know if this receive fails. If it returns a promise, the receive rejects when that does. */
+  collective: { failed(error: unknown, call: number): Promise<never> | undefined } | undefined = undefined
+  /** Its call has other operations, and a timeout or a signal. These must not wait for a peer that was invited to write the target. */
+  mayLoseTarget = false
   /** Its timeout or signal has fired while its message was on its way. */
   expired: Cause | undefined = undefined
   /** Resolves with the result, if that was here before `promise` was called. */
@@ -64,9 +67,17 @@ export class PostedReceive implements Pattern {
 
   reject(reason: unknown): void {
     this.isWaiting = false
-    this.collective?.failed(reason)
-    if (this.fail !== undefined) return this.fail(reason)
-    this.outcome = Promise.reject(reason)
+    const failure = this.collective?.failed(reason, this.tag)
+    if (this.fail === undefined) this.outcome = failure ?? Promise.reject(reason)
+    else if (failure === undefined) this.fail(reason)
+    else failure.catch(this.fail)
+  }
+
+  /** The call of this receive has failed, so its promise rejects with `failure`. The receive goes on. Resolves when it has ended. */
+  disown(failure: Promise<never>): Promise<unknown> {
+    if (this.fail !== undefined) failure.catch(this.fail)
+    this.collective = undefined
+    return new Promise((resolve) => this.tell(resolve, resolve))
   }
 
   promise(): Promise<unknown> {

@@ -1,0 +1,113 @@
+/** A call of several messages that has rejected neither reads nor writes the arrays of its caller any more. */
+import { expect } from 'chai'
+import { setImmediate as turn } from 'node:timers/promises'
+import { Op } from '../../src/collectives/op.ts'
+import type { CartesianCommunicator } from '../../src/comm/communicator.ts'
+import { makeJob, type TestJob } from '../support/job.ts'
+import { NETWORKS, type OpenNetwork } from '../support/networks.ts'
+import { codeOf } from '../support/on-board.ts'
+
+/** Rank 2 takes no part. */
+const [SIZE, ABSENT] = [3, 2]
+/** A block of this length waits for its receiver, and travels in several steps. */
+const LONG = 300_000
+/** The caller writes it into its arrays when its call has rejected. No result has it. */
+const REUSED = -1_000_000
+
+type Limits = { readonly signal: AbortSignal } | undefined
+type Call = (ring: CartesianCommunicator, target: Float64Array, value: Float64Array, limits: Limits) => Promise<unknown>
+
+const blockOf = (array: Float64Array, index = 0): Float64Array =>
+  array.subarray((index * array.length) / SIZE, ((index + 1) * array.length) / SIZE)
+
+const CALLS: Readonly<Record<string, Call>> = {
+  broadcastInto: (ring, target, _, limits) => ring.broadcastInto(target, 0, limits),
+  scatterInto: (ring, target, value, limits) => ring.scatterInto(blockOf(target), value, 0, limits),
+  gatherInto: (ring, target, value, limits) => ring.gatherInto(target, blockOf(value), 0, limits),
+  allgatherInto: (ring, target, value, limits) => ring.allgatherInto(target, blockOf(value), limits),
+  alltoallInto: (ring, target, value, limits) => ring.alltoallInto(target, value, limits),
+  reduceInto: (ring, target, _, limits) => ring.reduceInto(target, Op.min, 0, limits),
+  allreduceInto: (ring, target, _, limits) => ring.allreduceInto(target, Op.min, limits),
+  exchangeInto: (ring, target, value, limits) =>
+    ring.exchangeInto([blockOf(target), blockOf(target, 1)], [blockOf(value), blockOf(value, 1)], limits),
+  'sendReceiveInto from the absent rank': (ring, target, value, limits) =>
+    ring.rank === 0 ? ring.sendReceiveInto(target, value, 1, ABSENT, limits) : ring.receiveInto(target, 0),
+  'sendReceiveInto to the absent rank': (ring, target, value, limits) =>
+    ring.rank === 0 ? ring.sendReceiveInto(target, value, ABSENT, 1, limits) : ring.send(value, 0),
+}
+
+async function turns(count: number): Promise<void> {
+  for (let done = 0; done < count; done++) await turn()
+}
+
+/** Resolves when all that ranks 0 and 1 have sent each other so far has arrived, with the answers. */
+async function settle({ ranks }: TestJob): Promise<void> {
+  for (let round = 0; round < 4; round++)
+    await Promise.all(ranks.slice(0, 2).map((comm) => comm.sendReceive(round, 1 - comm.rank, 1 - comm.rank)))
+}
+
+interface Trial {
+  readonly cause: 'death' | 'signal'
+  readonly length: number
+  /** Rank 1 makes its call so many turns before the failure. Without a number, it makes it when that of rank 0 has rejected. */
+  readonly lead: number | undefined
+}
+
+async function check(open: OpenNetwork, call: Call, trial: Trial): Promise<void> {
+  const { cause, length, lead } = trial
+  const job = await makeJob(SIZE, open, { budgetBytes: 0 })
+  const [first, second] = await Promise.all(job.ranks.map((comm) => comm.cartesian([0], { periodic: true })))
+  if (first === undefined || second === undefined) throw new Error('bug: no grid')
+  // A rank takes packets only while it waits.
+  for (const comm of job.ranks) void codeOf(comm.receive(comm.rank, { tag: 1 }))
+  const filled = (value: number): Float64Array => new Float64Array(SIZE * length).fill(value)
+  const [target, value, otherTarget] = [filled(1), filled(2), filled(3)]
+  const callOnSecond = (): void => void codeOf(call(second, otherTarget, filled(4), undefined))
+  const controller = new AbortController()
+  const limits = cause === 'signal' ? { signal: controller.signal } : undefined
+  const over = codeOf(call(first, target, value, limits)).then(() => [target.fill(REUSED), value.fill(REUSED)])
+  if (lead !== undefined) callOnSecond()
+  await turns(lead ?? 0)
+  if (cause === 'signal') controller.abort()
+  else for (const endpoint of job.endpoints.slice(0, 2)) endpoint.departed(ABSENT, { how: 'failed', detail: 'SIGKILL' })
+  // Some calls of rank 0 have nothing to do with the absent rank before rank 1 has done its part.
+  if (lead === undefined) await Promise.race([over, settle(job)]).then(callOnSecond)
+  await over
+  await settle(job)
+  await job.abandon()
+  const about = JSON.stringify(trial)
+  expect(
+    target.every((element) => element === REUSED),
+    `nothing is written later: ${about}`,
+  ).to.equal(true)
+  expect(otherTarget.includes(REUSED), `something is read later: ${about}`).to.equal(false)
+}
+
+for (const { name: network, open } of NETWORKS)
+  describe(`a call that has rejected leaves the arrays of its caller alone: ${network}`, function () {
+    this.timeout(30_000)
+
+    for (const [name, call] of Object.entries(CALLS))
+      it(`${name}${network === 'memory' ? '' : ' @more'}`, async () => {
+        for (const cause of ['death', 'signal'] as const)
+          for (const lead of [undefined, 0, 1, 2])
+            for (const length of lead === undefined ? [3, LONG] : [LONG])
+              await check(open, call, { cause, length, lead })
+      })
+
+    it(`a signal ends an exchange with a rank that has begun it, and then takes no packets${network === 'memory' ? '' : ' @more'}`, async () => {
+      const job = await makeJob(2, open)
+      await settle(job)
+      const [first, second] = job.ranks
+      const arrays = (): [Float64Array, Float64Array] => [new Float64Array(4 * LONG), new Float64Array(4 * LONG)]
+      void second?.sendReceiveInto(...arrays(), 0, 0).catch(() => {})
+      job.endpoints[1]?.pause(true)
+      job.endpoints[1]?.clock.stop()
+      await first?.probe(1)
+      const controller = new AbortController()
+      const exchange = first?.sendReceiveInto(...arrays(), 1, 1, { signal: controller.signal })
+      controller.abort()
+      expect(await codeOf(exchange as Promise<unknown>)).to.equal('ERR_ABORTED')
+      await job.abandon()
+    })
+  })
