@@ -5,8 +5,9 @@
  *
  * Argument: the seed. The working directory has a file `lines.txt` with one line, and takes the files that the program writes.
  */
+import { setTimeout as pause } from 'node:timers/promises'
 import { inspect, isDeepStrictEqual } from 'node:util'
-import { allowFailure, isMpiError, Op, part, self, world, type Communicator } from 'zmpi'
+import { allowFailure, isMpiError, Op, part, self, world, type Communicator, type MpiError } from 'zmpi'
 import { lines, readArray, writeArray } from 'zmpi/files'
 import { counter, lock, queue, remoteArray } from 'zmpi/shared'
 import { Random } from '../support/random.ts'
@@ -61,6 +62,18 @@ const OTHER_CALLS: Readonly<Record<string, Call>> = {
     await other.free()
     return isDeepStrictEqual(ranks, everyone)
   },
+  givenUp: async (comm) => {
+    const trial = await comm.duplicate()
+    const [target, values] = [new Float64Array(comm.size * 300_000), new Float64Array(comm.size * 300_000).fill(1)]
+    const isRight = await trial.alltoallInto(target, values, { timeout: ownRandom.below(40) }).then(
+      () => target.every((element) => element === 1),
+      (error: MpiError) => ['ERR_TIMEOUT', 'ERR_FREED'].includes(error.code) || Promise.reject(error),
+    )
+    // The call is over, so the arrays are the program's again.
+    for (const array of [target, values]) array.fill(-1)
+    await Promise.all([trial.free(), pause(10)])
+    return isRight && target.every((element) => element === -1)
+  },
   split: async (comm) => (await comm.split(comm.rank % 2))?.rank === comm.rank >> 1,
   counter: async (comm, step) => {
     const number = await (await counter(100 * step, comm)).add()
@@ -96,10 +109,13 @@ function choose(): readonly [name: string, call: Call, repeats: number] {
   const details = { name, root: random.below(world.size), length, makes: [], colors: [], keys: [] }
   const check: Call = async (comm, step) => {
     const input = (rank: number): Int32Array => inputOf(0, step, rank, length)
-    return isDeepStrictEqual(
-      await call(comm, input(comm.rank), details),
-      result(everyone.map(input), comm.rank, details),
-    )
+    const own = input(comm.rank)
+    const outcome = await call(comm, own, details).catch((error: unknown) => {
+      // No other rank may get these elements.
+      own.fill(-1)
+      throw error
+    })
+    return isDeepStrictEqual(outcome, result(everyone.map(input), comm.rank, details))
   }
   return [`${name} of ${length}`, check, length <= 1000 && random.chance(0.15) ? 90 : 1]
 }
