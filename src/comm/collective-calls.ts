@@ -336,7 +336,7 @@ class CollectiveChannel implements Channel, Round {
     )
     receive.site = this.site
     receive.collective = this
-    receive.mayLoseTarget = this.limits !== undefined
+    receive.mayLoseTarget = this.limits !== undefined && this.#endpoint.isBusy
     return this.#endpoint.receiveForCollective(receive, this.limits)
   }
 }
