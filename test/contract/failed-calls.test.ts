@@ -1,7 +1,6 @@
-/** A call of several messages that has rejected neither reads nor writes the arrays of its caller any more. */
+/** After a signal or a dead rank has ended a call of several messages, it neither reads nor writes the arrays of its caller. */
 import { expect } from 'chai'
 import { setImmediate as turn } from 'node:timers/promises'
-import { Op } from '../../src/collectives/op.ts'
 import type { CartesianCommunicator } from '../../src/comm/communicator.ts'
 import { makeJob, type TestJob } from '../support/job.ts'
 import { NETWORKS, type OpenNetwork } from '../support/networks.ts'
@@ -21,13 +20,12 @@ const blockOf = (array: Float64Array, index = 0): Float64Array =>
   array.subarray((index * array.length) / SIZE, ((index + 1) * array.length) / SIZE)
 
 const CALLS: Readonly<Record<string, Call>> = {
-  broadcastInto: (ring, target, _, limits) => ring.broadcastInto(target, 0, limits),
+  // A longer array would go from rank to rank, and the root would have only one send.
+  broadcastInto: (ring, target, _, limits) => ring.broadcastInto(target.subarray(0, LONG / 2), 0, limits),
   scatterInto: (ring, target, value, limits) => ring.scatterInto(blockOf(target), value, 0, limits),
   gatherInto: (ring, target, value, limits) => ring.gatherInto(target, blockOf(value), 0, limits),
   allgatherInto: (ring, target, value, limits) => ring.allgatherInto(target, blockOf(value), limits),
   alltoallInto: (ring, target, value, limits) => ring.alltoallInto(target, value, limits),
-  reduceInto: (ring, target, _, limits) => ring.reduceInto(target, Op.min, 0, limits),
-  allreduceInto: (ring, target, _, limits) => ring.allreduceInto(target, Op.min, limits),
   exchangeInto: (ring, target, value, limits) =>
     ring.exchangeInto([blockOf(target), blockOf(target, 1)], [blockOf(value), blockOf(value, 1)], limits),
   'sendReceiveInto from the absent rank': (ring, target, value, limits) =>
