@@ -4,14 +4,15 @@ import { checkCounts, checkLength, checkList, checkPlaces, checkSameType, checkT
 import { assign, copyOf, overlaps, slice } from './array.ts'
 import { balanced, blocksOf, partitionOf } from './blocks.ts'
 import { atOnce, runOnBoard, type Board } from './board.ts'
-import { boardFor, copyValue, type Channel } from './channel.ts'
+import { boardFor, copyValue, prepareForOthers, type Channel } from './channel.ts'
 import { allFit } from './gather.ts'
 import { othersOf, swapWithAll } from './patterns.ts'
 
 export function alltoall<T>(channel: Channel, values: readonly T[]): Promise<T[]> {
   checkList(values, channel.size, 'alltoall')
   const own = copyValue(channel, values[channel.rank])
-  return swapWithAll(channel, own, (destination) => values[destination]) as Promise<T[]>
+  const prepared = prepareForOthers(channel, values)
+  return swapWithAll(channel, own, (destination) => prepared[destination]) as Promise<T[]>
 }
 
 /** How `alltoallInto` cuts its arrays where the blocks are not all equal, in elements. */

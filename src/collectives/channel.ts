@@ -67,6 +67,11 @@ export function copyValue<T>(channel: Channel, value: T): T {
   }
 }
 
+/** Returns what to send to each other rank in place of its value. Throws if one is refused, so that none is sent. */
+export function prepareForOthers({ rank, codec }: Channel, values: readonly unknown[]): unknown[] {
+  return values.map((value, index) => (index === rank ? value : codec.prepare(value)))
+}
+
 /** Sends to one rank and receives from another at the same time. */
 export function exchange(channel: Channel, value: unknown, destination: number, source: number): Promise<unknown> {
   const sent = channel.send(value, destination)

@@ -6,7 +6,7 @@ import { checkArray, isTypedArray, type TypedArray } from '../wire/types.ts'
 import { checkCut, checkLength, checkList, checkSameType, cutArray } from './arguments.ts'
 import { assign } from './array.ts'
 import type { Cut } from './blocks.ts'
-import { copyValue, type Channel } from './channel.ts'
+import { copyValue, prepareForOthers, type Channel } from './channel.ts'
 import { othersOf } from './patterns.ts'
 
 /**
@@ -23,7 +23,7 @@ export function scatter<T>(
   if (channel.rank !== root) return channel.receive(root) as Promise<T>
   const list = listOf(channel, values, cut)
   const own = copyValue(channel, list[root])
-  return sendToAll(channel, list).then(() => own) as Promise<T>
+  return sendToAll(channel, prepareForOthers(channel, list)).then(() => own) as Promise<T>
 }
 
 function listOf(channel: Channel, values: unknown, cut: Cut | undefined): readonly unknown[] {

@@ -323,8 +323,7 @@ function exchange(
   for (const value of values) {
     const whole = packed(value)
     // Refuses what cannot be sent before anything is, also where nobody is beyond the edge.
-    if (!isTypedArray(whole)) channel.codec.encode(whole)
-    outgoing.push(whole)
+    outgoing.push(isTypedArray(whole) ? whole : channel.codec.prepare(whole))
     transfers.push(SENT)
   }
   for (let side = 0; side < neighbours.length; side++) {

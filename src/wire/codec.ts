@@ -37,6 +37,15 @@ export interface Packed {
   readonly value: unknown
 }
 
+/** A value that was encoded before its turn to be sent. `encode` takes it in place of the value. */
+export class Prepared {
+  readonly encoding: Encoding
+
+  constructor(encoding: Encoding) {
+    this.encoding = encoding
+  }
+}
+
 /** Packets are smaller: what is larger lies in memory that was made for it. */
 const PACKET_BYTES = 1 << 20
 const FIRST_BYTES = 65_536
@@ -91,6 +100,7 @@ export class Codec {
         if (encoded.bytes > PACKET_BYTES) checkBytes(encoded.bytes)
         return encoded
       }
+      if (value instanceof Prepared) return value.encoding
     }
     // A getter of the value may encode another one meanwhile, or throw.
     const encoder = this.#encoder ?? new TreeEncoder()
@@ -107,6 +117,21 @@ export class Codec {
     // It would go on with memory of that size.
     if (graph.length > FIRST_BYTES) packer.useBuffer(Buffer.allocUnsafeSlow(PACKER_BYTES))
     return this.#result(Code.graph, graph, true)
+  }
+
+  /** For a call that sends several values, and must send none if one is refused. Throws as `encode` does. Returns what to send instead. */
+  prepare(value: unknown): unknown {
+    if (typeof value === 'string') return value
+    const { type, bytes, body, rest, isLasting } = this.encode(value, 0)
+    // To copy the large arrays of a value in parts would take longer than to encode it again.
+    if (type !== Code.tree && type !== Code.graph) return value
+    return new Prepared({
+      type,
+      bytes,
+      body: isLasting ? body : Buffer.from(body as Uint8Array),
+      rest,
+      isLasting: true,
+    })
   }
 
   /**

@@ -44,4 +44,23 @@ describe('a value that cannot travel', () => {
       expect(sums).to.deep.equal([SIZE, SIZE, SIZE])
       await job.close()
     })
+
+  for (const name of ['scatter', 'alltoall'] as const)
+    it(`is refused by ${name} at any place of the list, before any other value has left`, async () => {
+      const job = await makeJob(SIZE, overMemory({ seed: 1 }))
+      const results = await Promise.all(
+        job.ranks.map((comm) => {
+          const call = (values: readonly unknown[]): Promise<unknown> => comm[name](values)
+          const refused: unknown[] = Array.from({ length: SIZE }, () => 'refused')
+          for (let place = 0; comm.rank === 0 && place < SIZE; place++)
+            expect(() => call(refused.with(place, new Point())), `at ${place}`).to.throw(TypeError)
+          return call(job.ranks.map(({ rank }) => ({ to: rank })))
+        }),
+      )
+      for (const [rank, result] of results.entries())
+        expect([result].flat()).to.deep.equal(
+          Array.from({ length: name === 'scatter' ? 1 : SIZE }, () => ({ to: rank })),
+        )
+      await job.close()
+    })
 })

@@ -10,7 +10,7 @@ import { type Channel } from '../../src/collectives/channel.ts'
 import { Scratch } from '../../src/collectives/scratch.ts'
 import { place } from '../../src/collectives/arguments.ts'
 import type { Algorithms } from '../../src/collectives/select.ts'
-import { Codec } from '../../src/wire/codec.ts'
+import { Codec, Prepared } from '../../src/wire/codec.ts'
 import { isTypedArray, type TypedArray } from '../../src/wire/types.ts'
 import { Random } from './random.ts'
 
@@ -74,7 +74,7 @@ export class ChannelNetwork {
     if (source === destination) throw new Error(`bug: rank ${source} sends to itself`)
     const lane = this.#lane(source, destination)
     const isBorrowed = isTypedArray(value) && value.byteLength > 64
-    const kept = isBorrowed ? value : own(value)
+    const kept = isBorrowed ? value : value instanceof Prepared ? this.#codec.pack(value).value : own(value)
     this.traffic.messages += 1
     for (const part of Array.isArray(value) ? value : [value])
       this.traffic.bytes += isTypedArray(part) ? part.byteLength : 0
