@@ -139,6 +139,11 @@ export function isLimitError(error: unknown): boolean {
   return error instanceof MpiError && (error.code === 'ERR_TIMEOUT' || error.code === 'ERR_ABORTED')
 }
 
+/** True for the error of a message that does not fit its target, or of a collective on which the ranks disagree. */
+export function isMismatchError(error: unknown): boolean {
+  return error instanceof MpiError && error.code === 'ERR_MISMATCH'
+}
+
 /** True for the error of an operation that needs a rank which has left. */
 export function isDepartureError(error: unknown): error is MpiError {
   return error instanceof MpiError && (error.code === 'ERR_RANK_EXITED' || error.code === 'ERR_RANK_FAILED')

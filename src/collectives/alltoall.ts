@@ -4,8 +4,7 @@ import { checkCounts, checkLength, checkList, checkPlaces, checkSameType, checkT
 import { assign, copyOf, overlaps, slice } from './array.ts'
 import { balanced, blocksOf, partitionOf } from './blocks.ts'
 import { atOnce, runOnBoard, type Board } from './board.ts'
-import { boardFor, copyValue, prepareForOthers, type Channel } from './channel.ts'
-import { allFit } from './gather.ts'
+import { allFit, boardFor, copyValue, prepareForOthers, type Channel } from './channel.ts'
 import { othersOf, swapWithAll } from './patterns.ts'
 
 export function alltoall<T>(channel: Channel, values: readonly T[]): Promise<T[]> {
@@ -64,8 +63,7 @@ async function exchangeBlocks(
 ): Promise<void> {
   const others = othersOf(channel)
   const sends = others.map((rank) => channel.send(source[rank], rank))
-  const received = allFit(others.map((rank) => channel.receiveInto(target[rank] as TypedArray, rank)))
-  await Promise.all([received, ...sends])
+  await allFit([...others.map((rank) => channel.receiveInto(target[rank] as TypedArray, rank)), ...sends])
 }
 
 function unevenInto(channel: Channel, target: TypedArray, values: TypedArray, cut: AlltoallCut): Promise<void> {

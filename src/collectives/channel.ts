@@ -5,6 +5,7 @@
  * Messages from one rank to another arrive in the order of the calls of `send`. A send does not wait for its receiver, so
  * `await channel.send(...)` before `receive` cannot deadlock.
  */
+import { isMismatchError } from '../errors.ts'
 import type { Codec } from '../wire/codec.ts'
 import type { TypedArray } from '../wire/types.ts'
 import type { Board } from './board.ts'
@@ -81,4 +82,22 @@ export function exchange(channel: Channel, value: unknown, destination: number, 
 /** Resolves with what was received once what was sent may be changed, too. */
 export function both<T>(sent: Promise<void>, received: Promise<T>): Promise<T> {
   return sent === SENT ? received : Promise.all([received, sent]).then(([result]) => result)
+}
+
+/**
+ * Waits for the sends and receives of a call whose blocks arrive in their places. If a block does not fit, this rejects when all are over,
+ * so that the caller's memory is neither read nor written afterwards.
+ */
+export function allFit(transfers: readonly Promise<unknown>[]): Promise<void> {
+  return Promise.all(transfers).then(
+    () => {},
+    async () => {
+      await Promise.all(transfers.map((transfer) => transfer.catch(unlessMismatch)))
+      await Promise.all(transfers)
+    },
+  )
+}
+
+function unlessMismatch(error: unknown): void {
+  if (!isMismatchError(error)) throw error
 }

@@ -1,10 +1,9 @@
 /** Gather: the root gets the values of all ranks, which may differ in type and size. */
-import { MpiError } from '../errors.ts'
 import { checkArray, type TypedArray } from '../wire/types.ts'
 import { checkCut, checkLength, checkRows, checkSameType, cutArray } from './arguments.ts'
 import { assign } from './array.ts'
 import type { Cut } from './blocks.ts'
-import { copyValue, type Channel } from './channel.ts'
+import { allFit, copyValue, type Channel } from './channel.ts'
 import { othersOf } from './patterns.ts'
 
 export function gather<T>(channel: Channel, value: T, root: number, cut?: Cut): Promise<T[] | undefined> {
@@ -38,19 +37,4 @@ export function gatherInto(
   checkLength('value', value, own.length, `the length of block ${root}`)
   assign(own, value)
   return allFit(othersOf(channel).map((rank) => channel.receiveInto(blocks[rank] as TypedArray, rank)))
-}
-
-/**
- * Waits for blocks that arrive in their places. If one does not fit, this rejects when the others are there, so that nothing is written to
- * the caller's memory afterwards.
- */
-export async function allFit(receives: readonly Promise<void>[]): Promise<void> {
-  const misfits = receives.map((receive) =>
-    receive.catch((error: unknown) => {
-      if (error instanceof MpiError && error.code === 'ERR_MISMATCH') return error
-      throw error
-    }),
-  )
-  const misfit = (await Promise.all(misfits)).find((error) => error !== undefined)
-  if (misfit instanceof MpiError) throw misfit
 }

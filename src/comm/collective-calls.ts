@@ -22,7 +22,7 @@ import { scatter, scatterInto } from '../collectives/scatter.ts'
 import { Scratch } from '../collectives/scratch.ts'
 import type { Algorithms } from '../collectives/select.ts'
 import type { CollectiveCall, Operation, Signature } from '../collectives/signature.ts'
-import { isDepartureError, isLimitError, isMpiError, MpiError } from '../errors.ts'
+import { isDepartureError, isMismatchError, MpiError } from '../errors.ts'
 import { isPromise } from '../globals.ts'
 import type { BoardCollectives, Round } from '../p2p/board-collectives.ts'
 import type { Endpoint } from '../p2p/endpoint.ts'
@@ -179,14 +179,13 @@ export class CollectiveCalls {
     })
   }
 
-  #count<T>({ context, call, signature }: CollectiveChannel, result: Promise<T>): Promise<T> {
+  #count<T>(channel: CollectiveChannel, result: Promise<T>): Promise<T> {
+    const { context, call, signature } = channel
     const refuted = this.#context.endpoint().refuted(context, call, signature)
     this.#history.called(call)
     this.#boardSwitch?.board?.called(context, call)
     this.#calls = call === TAG_MAX ? 0 : call + 1
-    if (refuted === undefined) return result
-    result.catch(() => {})
-    return refuted
+    return refuted === undefined ? result : rejectAfter(result, refuted)
   }
 
   #break(error: MpiError): void {
@@ -199,6 +198,12 @@ export class CollectiveCalls {
 /** Not a closure, which would cost each call its context. */
 function performNamed<T>(channel: CollectiveChannel, by: Verbs, rest: readonly unknown[]): Promise<T> {
   return (by[channel.operation as keyof Verbs] as Verb<T>)(channel, ...rest)
+}
+
+/** Rejects as `refuted` does, but not while the algorithm of the call may still use the caller's arrays. */
+async function rejectAfter(result: Promise<unknown>, refuted: Promise<never>): Promise<never> {
+  await Promise.allSettled([result, refuted])
+  return refuted
 }
 
 /** The forms with `Into` get the packed elements of a part instead. */
@@ -275,9 +280,9 @@ class CollectiveChannel implements Channel, Round {
    */
   failed(error: unknown, call: number): Promise<never> | undefined {
     if (this.#failure !== undefined) return this.#failure
-    if (!isDepartureError(error) && !isLimitError(error) && !(isMpiError(error) && error.code === 'ERR_FREED'))
-      return undefined
     const { context } = this
+    // A block does not fit. The other messages of the call go on.
+    if (isMismatchError(error) && !this.#endpoint.disagreement.ends(context, call)) return undefined
     const failure = this.#endpoint.failCall(error, (other) => other.context === context && other.tag === call)
     // Nobody waits for this rank if all its messages have begun. Such a channel also serves later calls.
     if (this.mayOverlap) return failure
@@ -308,7 +313,12 @@ class CollectiveChannel implements Channel, Round {
 
   /** Apart from `send`, because a function with closures costs each call their context. */
   #watch(sent: Promise<void>, call: number): Promise<void> {
-    const watched = sent.catch((error: unknown) => this.failed(error, call) ?? Promise.reject(error))
+    const fail = (reason: unknown): Promise<never> => this.failed(reason, call) ?? Promise.reject(reason)
+    const watched = sent.then(() => {
+      // A receiver drops the messages of a call on which the ranks disagree.
+      const failure = this.#endpoint.disagreement.failure(this.context, call)
+      return failure && fail(failure)
+    }, fail)
     // An algorithm that has failed may not wait for its sends.
     watched.catch(() => {})
     return watched

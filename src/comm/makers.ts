@@ -1,6 +1,6 @@
 /** Makes communicators out of another one. Loaded by the first call that does. */
 import { hostname } from 'node:os'
-import { both, SENT, type Channel } from '../collectives/channel.ts'
+import { allFit, both, SENT, type Channel } from '../collectives/channel.ts'
 import { Op } from '../collectives/op.ts'
 import type { CollectiveCall } from '../collectives/signature.ts'
 import { checkIntegers, refusal, refuse } from '../errors.ts'
@@ -337,8 +337,8 @@ function exchange(
     const neighbour = neighbours[side] as number
     if (neighbour !== PROC_NULL) transfers[side] = receive(channel, neighbour, targets?.[side])
   }
-  const done = Promise.all(transfers)
-  return targets === undefined ? done.then((results) => results.slice(0, neighbours.length)) : done.then(() => {})
+  if (targets !== undefined) return allFit(transfers)
+  return Promise.all(transfers).then((results) => results.slice(0, neighbours.length))
 }
 
 function receive(channel: Channel, source: number, target: TypedArray | Part | undefined): Promise<unknown> {

@@ -55,7 +55,7 @@ export class Disagreement {
   readonly collectives = new Map<number, Collectives>()
   /** By context and call. */
   readonly #questions = new Map<string, Question>()
-  /** The call of each context on which the ranks disagree, and a text that says how. */
+  /** The first call of each context on which the ranks disagree, and a text that says how. */
   readonly #failures = new Map<number, { readonly call: number; readonly text: string }>()
   /** The first disagreement on each context; undefined once a rejected promise has told the program of one. */
   readonly #untold = new Map<number, string | undefined>()
@@ -102,12 +102,16 @@ export class Disagreement {
     this.#failures.delete(context)
   }
 
-  /** The error of a receive of this call, if a disagreement has been reported since the call began. Then it must not wait. */
+  /** True if the ranks are known to disagree on this call, or on an earlier one. */
+  ends(context: number, call: number): boolean {
+    return this.#failures.size > 0 && call >= (this.#failures.get(context)?.call ?? Infinity)
+  }
+
+  /** The error of an operation of this call, if a disagreement has been reported since the call began. Then it must not wait. */
   failure(context: number, call: number): MpiError | undefined {
-    const failure = this.#failures.size === 0 ? undefined : this.#failures.get(context)
-    if (failure === undefined || call < failure.call) return undefined
+    if (!this.ends(context, call)) return undefined
     this.told(context)
-    return this.#error(context, failure.text, undefined)
+    return this.#error(context, this.#failures.get(context)?.text ?? '', undefined)
   }
 
   /** A receive, which still counts as waiting, has matched a message of another collective. */
@@ -174,7 +178,7 @@ export class Disagreement {
 
   #fail(context: number, call: number, text: string): void {
     if (!this.#untold.has(context)) this.#untold.set(context, text)
-    this.#failures.set(context, { call, text })
+    if (!this.ends(context, call - 1)) this.#failures.set(context, { call, text })
     const key = `${context} ${call}`
     const question = this.#questions.get(key)
     this.#questions.delete(key)

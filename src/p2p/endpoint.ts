@@ -147,7 +147,10 @@ export class Endpoint implements Receiver {
     if (reader !== undefined)
       throw this.#conflict('target is memory that', reader, 'still reads', 'send first, receive into other memory')
     const failure = signature === 0 ? undefined : this.disagreement.failure(receive.context, receive.tag)
-    if (failure !== undefined) return Promise.reject(failure)
+    if (failure !== undefined) {
+      receive.reject(failure)
+      return receive.outcome as Promise<never>
+    }
     if (polling.isWatching) polling.interrupted()
     if (limits !== undefined) receive.site ??= captureCallSite()
     else if (isAlone && signature === 0 && polling.isWorthIt) {

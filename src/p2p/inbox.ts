@@ -192,10 +192,14 @@ export class Inbox implements PeerMessages {
       if (isHopeless(receive) && this.cancel(receive)) receive.reject(error(receive))
   }
 
-  /** Takes back the receives that wait in this call of a collective, or in later ones. */
+  /** Takes back the receives that wait in this call of a collective, or in later ones. Drops the messages of these calls. */
   withdraw(context: number, call: number): PostedReceive[] {
-    const receives = [...this.#posted].filter((receive) => receive.context === context && receive.tag >= call)
-    return receives.filter((receive) => this.cancel(receive))
+    const isOfThem = (other: Pattern): boolean => other.context === context && other.tag >= call
+    for (const arrival of [...this.unexpected].filter(isOfThem)) {
+      this.unexpected.remove(arrival)
+      this.#drop(arrival)
+    }
+    return [...this.#posted].filter((receive) => isOfThem(receive) && this.cancel(receive))
   }
 
   /** Ends a context: its receives and probes fail, its messages are dropped, and their senders get an error if they still wait. */
@@ -253,7 +257,7 @@ export class Inbox implements PeerMessages {
   }
 
   #isOfFailedCall({ context, tag, signature }: Arrival): boolean {
-    return signature !== 0 && this.#failedCalls.hasFailedHere(context, tag)
+    return signature !== 0 && (this.#failedCalls.hasFailedHere(context, tag) || this.#disagreement.ends(context, tag))
   }
 
   /** Nobody will receive this message. Returns its credit, and tells a sender that waits. */

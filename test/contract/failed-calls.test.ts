@@ -1,4 +1,4 @@
-/** After a signal or a dead rank has ended a call of several messages, it neither reads nor writes the arrays of its caller. */
+/** After a call of several messages has rejected, it neither reads nor writes the arrays of its caller. */
 import { expect } from 'chai'
 import { setImmediate as turn } from 'node:timers/promises'
 import type { CartesianCommunicator } from '../../src/comm/communicator.ts'
@@ -34,6 +34,20 @@ const CALLS: Readonly<Record<string, Call>> = {
     ring.rank === 0 ? ring.sendReceiveInto(target, value, ABSENT, 1, limits) : ring.send(value, 0),
 }
 
+/** The other ranks send rank 0 one element, where it expects more. All other blocks are long. */
+const MISFITS: Readonly<Record<string, Call>> = {
+  alltoallInto: (ring, target, value) =>
+    ring.alltoallInto(target, value, {
+      sendCounts: [ring.rank === 0 ? LONG : 1, LONG, LONG],
+      receiveCounts: [LONG, LONG, LONG],
+    }),
+  exchangeInto: (ring, target, value) => {
+    const blockFor = (neighbour: number): Float64Array => value.subarray(0, neighbour === 0 ? 1 : LONG)
+    const { source, destination } = ring.shift(0)
+    return ring.exchangeInto([blockOf(target), blockOf(target, 1)], [blockFor(source), blockFor(destination)])
+  },
+}
+
 async function turns(count: number): Promise<void> {
   for (let done = 0; done < count; done++) await turn()
 }
@@ -45,7 +59,8 @@ async function settle({ ranks }: TestJob): Promise<void> {
 }
 
 interface Trial {
-  readonly cause: 'death' | 'signal'
+  /** With `mismatch`, the absent rank calls another collective. */
+  readonly cause: 'death' | 'signal' | 'mismatch'
   readonly length: number
   /** Rank 1 makes its call so many turns before the failure. Without a number, it makes it when that of rank 0 has rejected. */
   readonly lead: number | undefined
@@ -54,8 +69,8 @@ interface Trial {
 async function check(open: OpenNetwork, call: Call, trial: Trial): Promise<void> {
   const { cause, length, lead } = trial
   const job = await makeJob(SIZE, open, { budgetBytes: 0 })
-  const [first, second] = await Promise.all(job.ranks.map((comm) => comm.cartesian([0], { periodic: true })))
-  if (first === undefined || second === undefined) throw new Error('bug: no grid')
+  const [first, second, absent] = await Promise.all(job.ranks.map((comm) => comm.cartesian([0], { periodic: true })))
+  if (first === undefined || second === undefined || absent === undefined) throw new Error('bug: no grid')
   // A rank takes packets only while it waits.
   for (const comm of job.ranks) void codeOf(comm.receive(comm.rank, { tag: 1 }))
   const filled = (value: number): Float64Array => new Float64Array(SIZE * length).fill(value)
@@ -67,6 +82,7 @@ async function check(open: OpenNetwork, call: Call, trial: Trial): Promise<void>
   if (lead !== undefined) callOnSecond()
   await turns(lead ?? 0)
   if (cause === 'signal') controller.abort()
+  else if (cause === 'mismatch') void codeOf(absent.gather(1, 0))
   else for (const endpoint of job.endpoints.slice(0, 2)) endpoint.departed(ABSENT, { how: 'failed', detail: 'SIGKILL' })
   // Some calls of rank 0 have nothing to do with the absent rank before rank 1 has done its part.
   if (lead === undefined) await Promise.race([over, settle(job)]).then(callOnSecond)
@@ -84,16 +100,50 @@ async function check(open: OpenNetwork, call: Call, trial: Trial): Promise<void>
 for (const { name: network, open } of NETWORKS)
   describe(`a call that has rejected leaves the arrays of its caller alone: ${network}`, function () {
     this.timeout(30_000)
+    const more = network === 'memory' ? '' : ' @more'
 
     for (const [name, call] of Object.entries(CALLS))
-      it(`${name}${network === 'memory' ? '' : ' @more'}`, async () => {
+      it(`${name}${more}`, async () => {
         for (const cause of ['death', 'signal'] as const)
           for (const lead of [undefined, 0, 1, 2])
             for (const length of lead === undefined ? [3, LONG] : [LONG])
               await check(open, call, { cause, length, lead })
       })
 
-    it(`a signal ends an exchange with a rank that has begun it, and then takes no packets${network === 'memory' ? '' : ' @more'}`, async () => {
+    for (const name of ['broadcastInto', 'scatterInto', 'allgatherInto', 'alltoallInto', 'exchangeInto'])
+      it(`${name}, if another rank calls another collective${more}`, async () => {
+        for (const lead of [0, 1, 2]) await check(open, CALLS[name] as Call, { cause: 'mismatch', length: LONG, lead })
+      })
+
+    for (const [name, call] of Object.entries(MISFITS))
+      it(`${name}, if a block does not fit${more}`, async () => {
+        const job = await makeJob(SIZE, open, { budgetBytes: 0 })
+        const rings = await Promise.all(job.ranks.map((comm) => comm.cartesian([0], { periodic: true })))
+        const outcomes = await Promise.all(
+          rings.map(async (ring, rank) => {
+            const [target, value] = [new Float64Array(SIZE * LONG), new Float64Array(SIZE * LONG).fill(2)]
+            const code = await codeOf(call(ring, target, value, undefined))
+            if (rank === 0) for (const array of [target, value]) array.fill(REUSED)
+            await ring.barrier()
+            return [code, target.filter((element) => element === REUSED).length]
+          }),
+        )
+        await job.close()
+        expect(outcomes).to.deep.equal([
+          ['ERR_MISMATCH', SIZE * LONG],
+          ['ok', 0],
+          ['ok', 0],
+        ])
+      })
+
+    it(`ranks that disagree on the root, and so only send, reject however long their messages are${more}`, async () => {
+      const job = await makeJob(2, open, { budgetBytes: 0 })
+      const codes = job.ranks.map((comm) => codeOf(comm.broadcastInto(new Float64Array(LONG), comm.rank)))
+      expect(await Promise.all(codes)).to.deep.equal(['ERR_MISMATCH', 'ERR_MISMATCH'])
+      await job.close()
+    })
+
+    it(`a signal ends an exchange with a rank that has begun it, and then takes no packets${more}`, async () => {
       const job = await makeJob(2, open)
       await settle(job)
       const [first, second] = job.ranks
