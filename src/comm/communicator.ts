@@ -278,7 +278,7 @@ export interface CartesianCommunicator extends Communicator {
 
   /**
    * The same into memory that the caller owns, which must have the length of what comes. Beyond an edge it is unchanged. Where
-   * nothing is to be sent, both the value and the neighbour's target are undefined.
+   * nothing is to be sent, both the value and the neighbour's target are undefined. A value may share memory with a target.
    */
   exchangeInto(
     targets: readonly (TypedArray | Part | undefined)[],

@@ -1,5 +1,6 @@
 /** Makes communicators out of another one. Loaded by the first call that does. */
 import { hostname } from 'node:os'
+import { copyOf, overlaps } from '../collectives/array.ts'
 import { allFit, both, SENT, type Channel } from '../collectives/channel.ts'
 import { Op } from '../collectives/op.ts'
 import type { CollectiveCall } from '../collectives/signature.ts'
@@ -323,7 +324,8 @@ function exchange(
   for (const value of values) {
     const whole = packed(value)
     // Refuses what cannot be sent before anything is, also where nobody is beyond the edge.
-    outgoing.push(isTypedArray(whole) ? whole : channel.codec.prepare(whole))
+    if (!isTypedArray(whole)) outgoing.push(channel.codec.prepare(whole))
+    else outgoing.push(whole === value && mayBeWritten(whole, targets) ? copyOf(whole) : whole)
     transfers.push(SENT)
   }
   for (let side = 0; side < neighbours.length; side++) {
@@ -339,6 +341,16 @@ function exchange(
   }
   if (targets !== undefined) return allFit(transfers)
   return Promise.all(transfers).then((results) => results.slice(0, neighbours.length))
+}
+
+/** True if a target may change an array while it is being sent. */
+function mayBeWritten(array: TypedArray, targets: Targets = []): boolean {
+  for (const target of targets) {
+    const written = isPart(target) ? target.array : target
+    // Beyond an edge, a target may be anything.
+    if (isTypedArray(written) && overlaps(array, written)) return true
+  }
+  return false
 }
 
 function receive(channel: Channel, source: number, target: TypedArray | Part | undefined): Promise<unknown> {

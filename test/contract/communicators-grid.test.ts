@@ -106,6 +106,22 @@ for (const { name, open } of NETWORKS.filter((network) => !network.name.includes
       ]) // prettier-ignore
     })
 
+    for (const kind of ['arrays', 'parts'])
+      it(`exchangeInto sends long arrays as they were at the call, if its targets are the same ${kind}`, async () => {
+        const length = 300_000
+        const results = await onGrid(3, [3], true, async (grid) => {
+          const sides = [0, 1].map((side) => new Int32Array(length).fill(10 * grid.rank + side))
+          const targets = kind === 'parts' ? sides.map((side) => part(side, { shape: [length] })) : sides
+          await grid.exchangeInto(targets, sides)
+          return sides.map((side) => [...new Set(side)])
+        })
+        expect(results).to.deep.equal([
+          [[21], [10]],
+          [[1], [20]],
+          [[11], [0]],
+        ])
+      })
+
     it('exchangeInto sends and receives nothing where value and target are undefined', async () => {
       const results = await onGrid(3, [3], true, async (grid) => {
         const below = new Int8Array(1)
