@@ -386,6 +386,8 @@ export class RankCommunicator implements Communicator {
       limits = limitsOf(options)
       if (options.signal?.aborted === true) return Promise.reject(context.aborted(operation, options.signal))
     }
+    // Before the value has left.
+    if (target !== undefined && source !== PROC_NULL) endpoint.checkTarget(target)
     const { processes } = context
     const sent =
       destination === PROC_NULL

@@ -12,7 +12,7 @@ import type { Receiver, Transport } from '../transport/transport.ts'
 import type { Body } from '../wire/body.ts'
 import { Codec } from '../wire/codec.ts'
 import { Header, Kind } from '../wire/header.ts'
-import { ANY_SOURCE, ANY_TAG, type Pattern } from '../wire/types.ts'
+import { ANY_SOURCE, ANY_TAG, type Pattern, type TypedArray } from '../wire/types.ts'
 import type { Arrival } from './arrival.ts'
 import { creditOf } from './connection.ts'
 import { Delivery } from './delivery.ts'
@@ -143,9 +143,7 @@ export class Endpoint implements Receiver {
     const outstanding = this.#outstanding
     const polling = this.#polling
     const isAlone = !outstanding.isAny
-    const reader = target !== undefined && signature === 0 && !isAlone ? this.#read.find(target) : undefined
-    if (reader !== undefined)
-      throw this.#conflict('target is memory that', reader, 'still reads', 'send first, receive into other memory')
+    if (target !== undefined && signature === 0 && !isAlone) this.checkTarget(target)
     const failure = signature === 0 ? undefined : this.disagreement.failure(receive.context, receive.tag)
     if (failure !== undefined) {
       receive.reject(failure)
@@ -171,6 +169,13 @@ export class Endpoint implements Receiver {
     else this.#failWithCall(receive, receive.source)
     if (this.#departures.isHopeless(receive)) this.#failHopeless(receive)
     return promise
+  }
+
+  /** Throws if a send still reads this memory. */
+  checkTarget(target: TypedArray): void {
+    const reader = this.#read.find(target)
+    if (reader !== undefined)
+      throw this.#conflict('target is memory that', reader, 'still reads', 'send first, receive into other memory')
   }
 
   /** Receives a message of a collective. An algorithm has sent its own messages before, so this polls first. */

@@ -368,7 +368,10 @@ export function pointToPointSuite(name: string, start: Start): void {
         TypeError,
         /send\(destination 1, tag 0\).* still reads/,
       )
+      expect(() => a.sendReceiveInto(memory, 'refused', 1)).to.throw(TypeError, 'still reads')
       await Promise.all([sent, b.receive(0)])
+      const [, next] = await Promise.all([a.send('next', 1), b.receive(0)])
+      expect(next, 'a call that throws has sent nothing').to.equal('next')
       const received = a.receiveInto(memory.subarray(5), 1)
       expect(() => a.send(memory, 1)).to.throw(TypeError, /receiveInto\(source 1, tag any\).* will write/)
       await Promise.all([received, b.send(new Float64Array(1), 0)])
