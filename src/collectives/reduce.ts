@@ -257,8 +257,9 @@ export function reduceScatter<A extends TypedArray>(channel: Channel, value: A, 
   const partition = checkPartition(cut, channel.size, value.length, 'all', 'value')
   const kernel = kernelFor(op, value)
   const facts = { size: channel.size, bytes: value.byteLength }
+  // The program may change its counts before the blocks are cut.
   if (kernel === undefined || select('reduceScatter', facts, channel.algorithms) === 'binomial')
-    return reduceThenScatter(channel, operand, op, partition)
+    return reduceThenScatter(channel, operand, op, { ...partition, counts: [...partition.counts] })
   const own = copyOf(blockOf(value, partition, channel.rank))
   return reduceScatterLinear(channel, operand, vectorKernel(kernel, own), partition, own).then(() => own)
 }

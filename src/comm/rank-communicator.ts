@@ -180,9 +180,9 @@ export class RankCommunicator implements Communicator {
 
   messages<T = unknown>(source: number = ANY_SOURCE, options?: Options): AsyncIterableIterator<Message<T>> {
     if (this === undefined) throw withoutOwner('messages')
-    this.#checkPattern(source, options, 'messages')
-    limitsOf(options)
-    return this.#messages<T>(source, options)
+    const tag = this.#checkPattern(source, options, 'messages')
+    // The program may change its options while the loop runs.
+    return this.#messages<T>(source, options && { tag, ...limitsOf(options) })
   }
 
   abort(code = 1): never {

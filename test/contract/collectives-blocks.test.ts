@@ -101,6 +101,14 @@ for (const { name, open } of NETWORKS.filter((network) => CHOSEN.includes(networ
         })).timeout(20_000)
     }
 
+    it('have the counts that reduceScatter had at the call', () =>
+      inRounds(open, 2, async (comm) => {
+        const counts = [1, 2]
+        const block = comm.reduceScatter(upTo(3), (lower) => lower, { counts })
+        counts.reverse()
+        expect(await block).to.deep.equal(comm.rank === 0 ? Int32Array.of(0) : Int32Array.of(1, 2))
+      }))
+
     it('that do not fit reject where they were to go, when all others are there', async () => {
       const job = await makeJob(3, open)
       const results = await Promise.all(

@@ -643,5 +643,15 @@ export function pointToPointSuite(name: string, start: Start): void {
       expect(seen).to.deep.equal([0, 11, 22, 33])
       expect(await b.receive(0)).to.equal(4)
     })
+
+    it('messages() keeps the options that it had at the call', async () => {
+      const [a, b] = (await ranks(2)) as [RankCommunicator, RankCommunicator]
+      const options = { tag: 1 }
+      const loop = b.messages(0, options)
+      options.tag = 2
+      for (const tag of [2, 1]) await a.send(tag, 1, { tag })
+      expect(await loop.next()).to.nested.include({ 'value.value': 1 })
+      expect(await b.receive(0)).to.equal(2)
+    })
   })
 }
