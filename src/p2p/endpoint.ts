@@ -544,11 +544,9 @@ export class Endpoint implements Receiver {
 /** Makes a receive of a failed call drop its message. If its target cannot be taken away, returns the promise of its end instead. */
 function stopWriting(receive: PostedReceive, failure: Promise<never>, canDrop: boolean): Promise<unknown> | undefined {
   const end = receive.disown(failure)
-  if (canDrop) {
-    receive.target = undefined
-    return undefined
-  }
   // If the sender takes its message back, the receive must not wait for another one.
   receive.expired ??= { code: 'ERR_ABORTED', text: 'was given up' }
-  return end
+  if (!canDrop) return end
+  receive.target = undefined
+  return undefined
 }

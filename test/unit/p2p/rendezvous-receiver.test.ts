@@ -1,9 +1,10 @@
 import { expect } from 'chai'
+import { setImmediate as turn } from 'node:timers/promises'
 import { Codec } from '../../../src/wire/codec.ts'
 import { FLAG_IN_PACKETS, Header, Kind } from '../../../src/wire/header.ts'
 import { PART_BYTES } from '../../../src/wire/parts.ts'
 import { Code } from '../../../src/wire/payload.ts'
-import { PEER, RankWithPeer } from '../../support/scripted-peer.ts'
+import { PEER, RankWithPeer, TAG } from '../../support/scripted-peer.ts'
 import { SilentTransport } from '../../support/silent-transport.ts'
 
 const ADDRESS = 4096
@@ -182,4 +183,20 @@ describe('a payload in parts', () => {
     await received
     expect(waiting()).to.equal(0)
   })
+})
+
+describe('a receive whose call has failed', () => {
+  for (const invitation of [undefined, ADDRESS])
+    it(`takes no later message if the sender takes its own back, ${invitation === undefined ? 'without' : 'after'} an invitation to write`, async () => {
+      const rank = new RankWithPeer(Object.assign(new SilentTransport(), { invite: () => invitation }))
+      const received = failure(rank.receive(Buffer.alloc(PART_BYTES)))
+      rank.arrive({ kind: Kind.announce, tag: TAG, type: Code.Buffer, bytes: PART_BYTES, id: ID })
+      const failed = failure(rank.endpoint.failCall(new Error('the other half'), () => true))
+      await turn()
+      rank.arrive({ kind: Kind.refuse, id: ID })
+      rank.arrive({ kind: Kind.eager, tag: TAG, type: Code.Buffer, bytes: 1 }, Uint8Array.of(7))
+      expect(rank.endpoint.iprobe({ context: 0, source: PEER, tag: TAG })?.bytes).to.equal(1)
+      for (const outcome of [received, failed]) expect(await outcome).to.deep.equal([undefined, 'the other half'])
+      expect(rank.endpoint.isBusy).to.equal(false)
+    })
 })
