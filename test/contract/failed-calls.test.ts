@@ -1,6 +1,7 @@
 /** After a call of several messages has rejected, it neither reads nor writes the arrays of its caller. */
 import { expect } from 'chai'
 import { setImmediate as turn } from 'node:timers/promises'
+import { Op } from '../../src/collectives/op.ts'
 import type { CartesianCommunicator } from '../../src/comm/communicator.ts'
 import { makeJob, type TestJob } from '../support/job.ts'
 import { NETWORKS, type OpenNetwork } from '../support/networks.ts'
@@ -114,6 +115,25 @@ for (const { name: network, open } of NETWORKS)
       it(`${name}, if another rank calls another collective${more}`, async () => {
         for (const lead of [0, 1, 2]) await check(open, CALLS[name] as Call, { cause: 'mismatch', length: LONG, lead })
       })
+
+    it(`allreduceInto of two ranks, whose pieces are folded as they come${more}`, async () => {
+      for (let lead = 0; lead < 6; lead++) {
+        const job = await makeJob(2, open, { budgetBytes: 0 })
+        for (const comm of job.ranks) void codeOf(comm.receive(comm.rank, { tag: 1 }))
+        const [first, second] = job.ranks
+        const [target, otherTarget] = [new Float64Array(LONG).fill(1), new Float64Array(LONG).fill(2)]
+        const controller = new AbortController()
+        const over = first?.allreduceInto(target, Op.max, { signal: controller.signal }).catch(() => {})
+        second?.allreduceInto(otherTarget, Op.max).catch(() => {})
+        await turns(lead)
+        controller.abort()
+        await over
+        target.fill(REUSED)
+        await settle(job)
+        await job.abandon()
+        expect(new Set(target), `after ${lead} turns`).to.deep.equal(new Set([REUSED]))
+      }
+    })
 
     for (const [name, call] of Object.entries(MISFITS))
       it(`${name}, if a block does not fit${more}`, async () => {
