@@ -41,7 +41,7 @@ export function slice<A extends TypedArray>(array: A, start: number, length: num
 
 export function overlaps(a: TypedArray, b: TypedArray): boolean {
   return (
-    a.byteOffset < b.byteOffset + b.byteLength && b.byteOffset < a.byteOffset + a.byteLength && a.buffer === b.buffer
+    a.buffer === b.buffer && a.byteOffset < b.byteOffset + b.byteLength && b.byteOffset < a.byteOffset + a.byteLength
   )
 }
 

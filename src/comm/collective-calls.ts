@@ -223,7 +223,7 @@ function isNeeded({ operation, root = -1 }: CollectiveCall, rank: number): boole
  * One call of a collective, as its algorithm sees it. Its messages have the communicator's context for collectives, and the number of
  * the call as their tag.
  */
-class CollectiveChannel implements Channel, Round {
+export class CollectiveChannel implements Channel, Round {
   readonly rank: number
   readonly size: number
   readonly scratch: Scratch
@@ -322,6 +322,11 @@ class CollectiveChannel implements Channel, Round {
     // An algorithm that has failed may not wait for its sends.
     watched.catch(() => {})
     return watched
+  }
+
+  /** Lets the message that was just sent to a rank go on from a copy. Its array may then change at once. */
+  detach(destination: number): void {
+    this.#endpoint.detachSends(this.#group.processOf(destination), this.context, this.call)
   }
 
   receive(source: number): Promise<unknown> {

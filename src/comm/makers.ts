@@ -1,13 +1,13 @@
 /** Makes communicators out of another one. Loaded by the first call that does. */
 import { hostname } from 'node:os'
-import { copyOf, overlaps } from '../collectives/array.ts'
+import { overlaps } from '../collectives/array.ts'
 import { allFit, both, SENT, type Channel } from '../collectives/channel.ts'
 import { Op } from '../collectives/op.ts'
 import type { CollectiveCall } from '../collectives/signature.ts'
 import { checkIntegers, refusal, refuse } from '../errors.ts'
 import { PROC_NULL, checkArray, isTypedArray, type TypedArray } from '../wire/types.ts'
 import { checkOptions } from './arguments.ts'
-import type { CollectiveCalls } from './collective-calls.ts'
+import type { CollectiveCalls, CollectiveChannel } from './collective-calls.ts'
 import type { CartesianCommunicator, CartesianOptions, CollectiveOptions, Communicator } from './communicator.ts'
 import { Group, type Context } from './group.ts'
 import { fillPart, isPart, packed, type Part } from './packing.ts'
@@ -314,7 +314,7 @@ type Targets = readonly (TypedArray | Part | undefined)[]
 
 /** Sends `values[side]` to each neighbour, and receives what each sends here: into targets, or else to resolve with it. */
 function exchange(
-  channel: Channel,
+  channel: CollectiveChannel,
   neighbours: readonly number[],
   targets: Targets | undefined,
   values: readonly unknown[],
@@ -324,14 +324,15 @@ function exchange(
   for (const value of values) {
     const whole = packed(value)
     // Refuses what cannot be sent before anything is, also where nobody is beyond the edge.
-    if (!isTypedArray(whole)) outgoing.push(channel.codec.prepare(whole))
-    else outgoing.push(whole === value && mayBeWritten(whole, targets) ? copyOf(whole) : whole)
+    outgoing.push(isTypedArray(whole) ? whole : channel.codec.prepare(whole))
     transfers.push(SENT)
   }
   for (let side = 0; side < neighbours.length; side++) {
     const neighbour = neighbours[side] as number
     const sent = neighbour === PROC_NULL ? SENT : channel.send(outgoing[side], neighbour)
-    if (sent !== SENT) transfers.push(sent)
+    if (sent === SENT) continue
+    transfers.push(sent)
+    if (mayBeWritten(values[side], targets)) channel.detach(neighbour)
   }
   for (let count = 0; count < neighbours.length; count++) {
     // Both neighbours of a dimension may be the same rank. It sends to its lower neighbour first, and is the upper neighbour there.
@@ -343,12 +344,13 @@ function exchange(
   return Promise.all(transfers).then((results) => results.slice(0, neighbours.length))
 }
 
-/** True if a target may change an array while it is being sent. */
-function mayBeWritten(array: TypedArray, targets: Targets = []): boolean {
+/** True if a target may change a value while it is being sent. */
+function mayBeWritten(value: unknown, targets: Targets = []): boolean {
+  if (!isTypedArray(value)) return false
   for (const target of targets) {
     const written = isPart(target) ? target.array : target
     // Beyond an edge, a target may be anything.
-    if (isTypedArray(written) && overlaps(array, written)) return true
+    if (isTypedArray(written) && overlaps(value, written)) return true
   }
   return false
 }

@@ -138,6 +138,12 @@ export class Endpoint implements Receiver {
     return this.#sendLater(new Outgoing(fields), peer, isLasting, limits)
   }
 
+  /** Copies the payloads of these sends, as far as they are still in the caller's memory. Their receiver has not asked for them yet. */
+  detachSends(destination: number, context: number, tag: number): void {
+    for (const send of this.peers.get(destination).sends)
+      if (send.context === context && send.tag === tag && readsCaller(send)) this.#open.detach(send)
+  }
+
   receive(receive: PostedReceive, limits?: Limits): Promise<unknown> {
     const { target, signature } = receive
     const outstanding = this.#outstanding
