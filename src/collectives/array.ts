@@ -39,7 +39,7 @@ export function slice<A extends TypedArray>(array: A, start: number, length: num
   return array.subarray(start, start + length) as A
 }
 
-export function overlaps(a: TypedArray, b: TypedArray): boolean {
+export function overlaps(a: ArrayBufferView, b: ArrayBufferView): boolean {
   return (
     a.buffer === b.buffer && a.byteOffset < b.byteOffset + b.byteLength && b.byteOffset < a.byteOffset + a.byteLength
   )

@@ -33,8 +33,10 @@ export interface Channel {
   /**
    * Sends any value. A typed array, also a `subarray`, travels as its bytes, and may be changed when the promise resolves. The
    * promise is `SENT` if that is so at once.
+   *
+   * @param mayChange asked of an array that has to wait. If it returns true, a copy waits instead.
    */
-  send(value: unknown, destination: number): Promise<void>
+  send(value: unknown, destination: number, mayChange?: (body: ArrayBufferView) => boolean): Promise<void>
   /** The next value from `source`, in memory of its own. */
   receive(source: number): Promise<unknown>
   /** Fills `target` with the next typed array from `source`. Rejects with `ERR_MISMATCH` if type or length differ. */

@@ -223,7 +223,7 @@ function isNeeded({ operation, root = -1 }: CollectiveCall, rank: number): boole
  * One call of a collective, as its algorithm sees it. Its messages have the communicator's context for collectives, and the number of
  * the call as their tag.
  */
-export class CollectiveChannel implements Channel, Round {
+class CollectiveChannel implements Channel, Round {
   readonly rank: number
   readonly size: number
   readonly scratch: Scratch
@@ -294,7 +294,7 @@ export class CollectiveChannel implements Channel, Round {
     return failure
   }
 
-  send(value: unknown, destination: number): Promise<void> {
+  send(value: unknown, destination: number, mayChange?: (body: ArrayBufferView) => boolean): Promise<void> {
     if (this.#failure !== undefined) return this.#failure
     const sent = this.#endpoint.send(
       this.#group.processOf(destination),
@@ -307,6 +307,7 @@ export class CollectiveChannel implements Channel, Round {
       this.operation,
       this.limits,
       this.site,
+      mayChange,
     )
     return sent === undefined ? SENT : this.#watch(sent, this.call)
   }
@@ -322,11 +323,6 @@ export class CollectiveChannel implements Channel, Round {
     // An algorithm that has failed may not wait for its sends.
     watched.catch(() => {})
     return watched
-  }
-
-  /** Lets the message that was just sent to a rank go on from a copy. Its array may then change at once. */
-  detach(destination: number): void {
-    this.#endpoint.detachSends(this.#group.processOf(destination), this.context, this.call)
   }
 
   receive(source: number): Promise<unknown> {

@@ -7,7 +7,7 @@ import type { CollectiveCall } from '../collectives/signature.ts'
 import { checkIntegers, refusal, refuse } from '../errors.ts'
 import { PROC_NULL, checkArray, isTypedArray, type TypedArray } from '../wire/types.ts'
 import { checkOptions } from './arguments.ts'
-import type { CollectiveCalls, CollectiveChannel } from './collective-calls.ts'
+import type { CollectiveCalls } from './collective-calls.ts'
 import type { CartesianCommunicator, CartesianOptions, CollectiveOptions, Communicator } from './communicator.ts'
 import { Group, type Context } from './group.ts'
 import { fillPart, isPart, packed, type Part } from './packing.ts'
@@ -314,13 +314,14 @@ type Targets = readonly (TypedArray | Part | undefined)[]
 
 /** Sends `values[side]` to each neighbour, and receives what each sends here: into targets, or else to resolve with it. */
 function exchange(
-  channel: CollectiveChannel,
+  channel: Channel,
   neighbours: readonly number[],
   targets: Targets | undefined,
   values: readonly unknown[],
 ): Promise<unknown> {
   const outgoing: unknown[] = []
   const transfers: Promise<unknown>[] = []
+  const mayChange = targets && ((body: ArrayBufferView) => targets.some((target) => mayOverwrite(target, body)))
   for (const value of values) {
     const whole = packed(value)
     // Refuses what cannot be sent before anything is, also where nobody is beyond the edge.
@@ -329,10 +330,8 @@ function exchange(
   }
   for (let side = 0; side < neighbours.length; side++) {
     const neighbour = neighbours[side] as number
-    const sent = neighbour === PROC_NULL ? SENT : channel.send(outgoing[side], neighbour)
-    if (sent === SENT) continue
-    transfers.push(sent)
-    if (mayBeWritten(values[side], targets)) channel.detach(neighbour)
+    const sent = neighbour === PROC_NULL ? SENT : channel.send(outgoing[side], neighbour, mayChange)
+    if (sent !== SENT) transfers.push(sent)
   }
   for (let count = 0; count < neighbours.length; count++) {
     // Both neighbours of a dimension may be the same rank. It sends to its lower neighbour first, and is the upper neighbour there.
@@ -344,15 +343,10 @@ function exchange(
   return Promise.all(transfers).then((results) => results.slice(0, neighbours.length))
 }
 
-/** True if a target may change a value while it is being sent. */
-function mayBeWritten(value: unknown, targets: Targets = []): boolean {
-  if (!isTypedArray(value)) return false
-  for (const target of targets) {
-    const written = isPart(target) ? target.array : target
-    // Beyond an edge, a target may be anything.
-    if (isTypedArray(written) && overlaps(value, written)) return true
-  }
-  return false
+function mayOverwrite(target: Targets[number], body: ArrayBufferView): boolean {
+  const written = isPart(target) ? target.array : target
+  // Beyond an edge, a target may be anything.
+  return isTypedArray(written) && overlaps(body, written)
 }
 
 function receive(channel: Channel, source: number, target: TypedArray | Part | undefined): Promise<unknown> {

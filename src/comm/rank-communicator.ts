@@ -149,8 +149,7 @@ export class RankCommunicator implements Communicator {
     if (isPart(target))
       return packing.fillPart(target, (memory) => this.sendReceiveInto(memory, value, destination, source, options))
     checkArray('target', target)
-    const sent = sharesMemory(value, target) ? this.#context.endpoint().codec.pack(value).value : value
-    return this.#exchange(sent, destination, source, options, target, 'sendReceiveInto') as Promise<Status>
+    return this.#exchange(value, destination, source, options, target, 'sendReceiveInto') as Promise<Status>
   }
 
   probe(source: number = ANY_SOURCE, options?: Options): Promise<Status> {
@@ -389,10 +388,23 @@ export class RankCommunicator implements Communicator {
     // Before the value has left.
     if (target !== undefined && source !== PROC_NULL) endpoint.checkTarget(target)
     const { processes } = context
+    const mayChange = target && (({ buffer }: ArrayBufferView) => buffer === target.buffer)
     const sent =
       destination === PROC_NULL
         ? this.#toNobody(value)
-        : endpoint.send(processes[destination] as number, context.id, sendTag, value, 0, false, context, 'send', limits)
+        : endpoint.send(
+            processes[destination] as number,
+            context.id,
+            sendTag,
+            value,
+            0,
+            false,
+            context,
+            'send',
+            limits,
+            undefined,
+            mayChange,
+          )
     if (source === PROC_NULL) {
       const nothing = target && { ...EMPTY }
       return sent === undefined ? Promise.resolve(nothing) : sent.then(() => nothing)
@@ -462,8 +474,4 @@ export class RankCommunicator implements Communicator {
       })
     }
   }
-}
-
-function sharesMemory(value: unknown, { buffer }: TypedArray): boolean {
-  return value === buffer || (ArrayBuffer.isView(value) && value.buffer === buffer)
 }

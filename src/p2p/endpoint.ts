@@ -114,7 +114,11 @@ export class Endpoint implements Receiver {
     this.#departures = new Departures(this.peers, rank)
   }
 
-  /** Returns undefined if the message has left already. Else resolves when it was received, is queued at the receiver, or buffered here. */
+  /**
+   * Returns undefined if the message has left already. Else resolves when it was received, is queued at the receiver, or buffered here.
+   *
+   * @param mayChange asked of an array that has to wait. If it returns true, a copy waits instead.
+   */
   send(
     destination: number,
     context: number,
@@ -126,6 +130,7 @@ export class Endpoint implements Receiver {
     operation: string,
     limits?: Limits,
     site?: CallSite,
+    mayChange?: (body: ArrayBufferView) => boolean,
   ): Promise<void> | undefined {
     if (this.#polling.isWatching) this.#polling.interrupted()
     const peer = this.peers.known[destination] ?? this.peers.get(destination)
@@ -135,13 +140,7 @@ export class Endpoint implements Receiver {
       return peer.isReached ? undefined : this.#firstContact.with(peer, limits !== undefined)
     site ??= signature === 0 ? this.sites.capture(operation, destination, tag) : undefined
     const fields = { peer, context, tag, type, bytes, signature, synchronous, scope, operation, site, body, rest }
-    return this.#sendLater(new Outgoing(fields), peer, isLasting, limits)
-  }
-
-  /** Copies the payloads of these sends, as far as they are still in the caller's memory. Their receiver has not asked for them yet. */
-  detachSends(destination: number, context: number, tag: number): void {
-    for (const send of this.peers.get(destination).sends)
-      if (send.context === context && send.tag === tag && readsCaller(send)) this.#open.detach(send)
+    return this.#sendLater(new Outgoing(fields), peer, isLasting && mayChange?.(body) !== true, limits)
   }
 
   receive(receive: PostedReceive, limits?: Limits): Promise<unknown> {
