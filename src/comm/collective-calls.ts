@@ -26,7 +26,7 @@ import { isDepartureError, isMismatchError, MpiError } from '../errors.ts'
 import { isPromise } from '../globals.ts'
 import type { BoardCollectives, Round } from '../p2p/board-collectives.ts'
 import type { Endpoint } from '../p2p/endpoint.ts'
-import { captureCallSite, type CallSite } from '../p2p/operation.ts'
+import { captureCallSite, describeCallSite, type CallSite } from '../p2p/operation.ts'
 import { PostedReceive } from '../p2p/receive.ts'
 import type { Limits } from '../p2p/waits.ts'
 import type { Codec } from '../wire/codec.ts'
@@ -101,16 +101,22 @@ export class CollectiveCalls {
     group: Group = this.#context,
     rest: readonly unknown[] = [],
   ): Promise<T> {
-    const repeated = options === undefined ? this.#repeat(call) : undefined
-    if (repeated !== undefined) {
-      const result = repeated.again?.(call.value as TypedArray) ?? perform(repeated, this.#verbs, rest)
-      return this.#count(repeated, result as Promise<T>)
+    try {
+      const repeated = options === undefined ? this.#repeat(call) : undefined
+      if (repeated !== undefined) {
+        const result = repeated.again?.(call.value as TypedArray) ?? perform(repeated, this.#verbs, rest)
+        return this.#count(repeated, result as Promise<T>)
+      }
+      const channel = this.#begin(call, group, options)
+      if (isPromise(channel)) return channel
+      const result = this.#end(channel, perform(channel, group === this.#context ? this.#verbs : verbs, rest))
+      const { sites } = this.#context.endpoint()
+      return sites.isNoting ? sites.note(result, call.operation, isNeeded(call, channel.rank)) : result
+    } catch (error) {
+      // A stack has ten calls. Those of an algorithm and the codec would hide the line of the program.
+      if (error instanceof Error && describeCallSite(error) === undefined) Error.captureStackTrace(error)
+      throw error
     }
-    const channel = this.#begin(call, group, options)
-    if (isPromise(channel)) return channel
-    const result = this.#end(channel, perform(channel, group === this.#context ? this.#verbs : verbs, rest))
-    const { sites } = this.#context.endpoint()
-    return sites.isNoting ? sites.note(result, call.operation, isNeeded(call, channel.rank)) : result
   }
 
   /**

@@ -45,6 +45,37 @@ describe('a value that cannot travel', () => {
       await job.close()
     })
 
+  it('has the line of the call in the stack of its error', async () => {
+    const job = await makeJob(SIZE, overMemory({ seed: 1 }))
+    // Mocha lifts Node's limit.
+    const limit = Error.stackTraceLimit
+    Error.stackTraceLimit = 10
+    try {
+      for (const [name, call] of Object.entries(CALLS))
+        expect(() => call(job.ranks[0] as Communicator, new Point()), name)
+          .to.throw(TypeError)
+          .with.property('stack')
+          .that.includes('refused-values.test')
+    } finally {
+      Error.stackTraceLimit = limit
+    }
+    await job.close()
+  })
+
+  it('leaves the stack of a getter that throws as it is', async () => {
+    const job = await makeJob(SIZE, overMemory({ seed: 1 }))
+    const value = {
+      get spoiled(): never {
+        throw new TypeError('not now')
+      },
+    }
+    expect(() => job.ranks[0]?.broadcast(value))
+      .to.throw(TypeError)
+      .with.property('stack')
+      .that.includes('spoiled')
+    await job.close()
+  })
+
   for (const name of ['scatter', 'alltoall'] as const)
     it(`is refused by ${name} at any place of the list, before any other value has left`, async () => {
       const job = await makeJob(SIZE, overMemory({ seed: 1 }))
