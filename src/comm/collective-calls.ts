@@ -185,8 +185,7 @@ export class CollectiveCalls {
     })
   }
 
-  #count<T>(channel: CollectiveChannel, result: Promise<T>): Promise<T> {
-    const { context, call, signature } = channel
+  #count<T>({ context, call, signature }: CollectiveChannel, result: Promise<T>): Promise<T> {
     const refuted = this.#context.endpoint().refuted(context, call, signature)
     this.#history.called(call)
     this.#boardSwitch?.board?.called(context, call)
