@@ -1,7 +1,7 @@
 import { expect } from 'chai'
 import { setImmediate as turn } from 'node:timers/promises'
 import { Codec } from '../../../src/wire/codec.ts'
-import { FLAG_IN_PACKETS, Header, Kind } from '../../../src/wire/header.ts'
+import { FLAG_IN_PACKETS, FLAG_NOTICE, Header, Kind } from '../../../src/wire/header.ts'
 import { PART_BYTES } from '../../../src/wire/parts.ts'
 import { Code } from '../../../src/wire/payload.ts'
 import { PEER, RankWithPeer, TAG } from '../../support/scripted-peer.ts'
@@ -199,4 +199,14 @@ describe('a receive whose call has failed', () => {
       for (const outcome of [received, failed]) expect(await outcome).to.deep.equal([undefined, 'the other half'])
       expect(rank.endpoint.isBusy).to.equal(false)
     })
+})
+
+describe('a long message of a collective on which the ranks disagree', () => {
+  it('is dropped, so that its sender goes on, also after the news of a later disagreement', () => {
+    const rank = new RankWithPeer(new SilentTransport())
+    for (const call of [3, 5]) rank.arrive({ kind: Kind.mismatch, flags: FLAG_NOTICE, context: 1, tag: call })
+    const message = { kind: Kind.announce, context: 1, signature: 9, type: Code.Buffer, bytes: PART_BYTES }
+    for (const call of [2, 3]) rank.arrive({ ...message, tag: call, id: call })
+    expect(rank.sent(Kind.done).map(({ peerId }) => peerId)).to.deep.equal([3])
+  })
 })
