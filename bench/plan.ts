@@ -52,6 +52,15 @@ export function plan(mode: Mode): readonly Work[] {
     },
     {
       ...rest,
+      name: 'swap',
+      title: 'two ranks swap typed arrays, both ways at once',
+      group: 'swap',
+      work: 'swap',
+      points: points(...scale.swapSizes),
+      contestants: mode === 'short' ? ['zmpi', 'mpi4py'] : ['zmpi', 'mpi4py', 'C'],
+    },
+    {
+      ...rest,
       name: 'pingpong-record',
       title: 'ping-pong, a small record as object, one way',
       group: 'objects',

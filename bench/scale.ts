@@ -18,6 +18,8 @@ export interface Scale {
   readonly collectiveSizes: readonly number[]
   /** Of a typed array in an object. */
   readonly fieldSizes: readonly number[]
+  /** Of arrays that travel both ways at once: one for each path through shared memory, and those next to a change of path. */
+  readonly swapSizes: readonly number[]
   readonly windowSizes: readonly number[]
   readonly ranks: readonly number[]
   /** Of reduce, gather, scatter, allgather and alltoall. */
@@ -42,6 +44,7 @@ export const SCALES: Readonly<Record<Mode, Scale>> = {
     sizes: [8, 64, 512, 4 * KIB, 16 * KIB, 64 * KIB, 256 * KIB, MIB, 8 * MIB],
     collectiveSizes: [8, KIB, 64 * KIB, MIB, 8 * MIB],
     fieldSizes: [64 * KIB, MIB, 8 * MIB],
+    swapSizes: [8, 4 * KIB, 96 * KIB, 128 * KIB, 256 * KIB, 512 * KIB, MIB, 2 * MIB, 8 * MIB],
     windowSizes: [KIB, 64 * KIB, MIB],
     ranks: [2, 4, 8],
     exchangeRanks: [2, 4, 8],
@@ -61,6 +64,7 @@ export const SCALES: Readonly<Record<Mode, Scale>> = {
     sizes: [8, 4 * KIB, 64 * KIB, MIB],
     collectiveSizes: [8, 64 * KIB],
     fieldSizes: [MIB],
+    swapSizes: [128 * KIB],
     windowSizes: [64 * KIB],
     ranks: [2, 4],
     exchangeRanks: [],
@@ -80,6 +84,7 @@ export const SCALES: Readonly<Record<Mode, Scale>> = {
     sizes: [8, 64 * KIB],
     collectiveSizes: [8, 64 * KIB],
     fieldSizes: [64 * KIB],
+    swapSizes: [128 * KIB],
     windowSizes: [KIB],
     ranks: [2, 3],
     exchangeRanks: [3],

@@ -103,6 +103,23 @@ static int ping_pong(Point point) {
   return 2;
 }
 
+static int swap(Point point) {
+  int count = (int)(point.bytes / 8);
+  double *out = array_of(point.bytes), *in = array_of(point.bytes);
+  plan_batches(point);
+  for (int rounds; (rounds = next_batch()) > 0;) {
+    for (int round = 0; round < rounds; round++) {
+      MPI_Sendrecv(out, count, MPI_DOUBLE, 1 - rank, 1, in, count, MPI_DOUBLE, 1 - rank, 1, MPI_COMM_WORLD, MPI_STATUS_IGNORE);
+      double *received = in;
+      in = out;
+      out = received;
+    }
+  }
+  free(out);
+  free(in);
+  return 1;
+}
+
 static int window(Point point) {
   size_t bytes = point.bytes;
   double *out = array_of(bytes), *in = malloc(bytes * WINDOW);
@@ -217,6 +234,7 @@ static int jacobi(Point point) {
 
 static int run(const char *work, Point point) {
   if (!strcmp(work, "pingpong")) return ping_pong(point);
+  if (!strcmp(work, "swap")) return swap(point);
   if (!strcmp(work, "window")) return window(point);
   if (!strcmp(work, "memory")) return memory();
   if (!strcmp(work, "mandelbrot")) return mandelbrot((int)point.bytes);

@@ -61,6 +61,22 @@ async function pingPongFresh(task: Task, point: Point): Promise<number[]> {
   return seconds.map((roundTrip) => roundTrip / 2)
 }
 
+/** Each rank passes on the array that it has just received, as in a ring. */
+async function swap(task: Task, point: Point): Promise<number[]> {
+  let value = makeArray(point.size)
+  let target: Float64Array = new Float64Array(value.length)
+  const seconds = await time(task, point, async (rounds) => {
+    for (let i = 0; i < rounds; i++) {
+      await world.sendReceiveInto(target, value, other)
+      const received = target
+      target = value
+      value = received
+    }
+  })
+  checkEcho('array', point.size, value)
+  return seconds
+}
+
 async function window(task: Task, point: Point): Promise<number[]> {
   const value = makeArray(point.size)
   const targets = Array.from({ length: WINDOW }, () => new Float64Array(value.length))
@@ -136,6 +152,8 @@ async function run(task: Task, point: Point): Promise<number[]> {
   switch (task.work) {
     case 'pingpong':
       return task.payload === 'array' && !isFresh ? pingPongArray(task, point) : pingPongFresh(task, point)
+    case 'swap':
+      return swap(task, point)
     case 'window':
       return window(task, point)
     case 'memory':

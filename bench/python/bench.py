@@ -107,6 +107,16 @@ def ping_pong_object(payload, count, clock):
     return clock.one_way()
 
 
+def swap(nbytes, clock):
+    out = make_array(nbytes)
+    into = make_array(nbytes)
+    for batch in clock.batches():
+        for _ in batch:
+            comm.Sendrecv(out, 1 - rank, 0, into, 1 - rank)
+            out, into = into, out
+    return clock.seconds
+
+
 def window(nbytes, clock):
     out = make_array(nbytes)
     into = [make_array(nbytes) for _ in range(WINDOW)]
@@ -198,6 +208,8 @@ def run(work, payload, nbytes, clock):
         return ping_pong_array(nbytes, clock)
     if work == 'pingpong':
         return ping_pong_object(payload, nbytes, clock)
+    if work == 'swap':
+        return swap(nbytes, clock)
     if work == 'window':
         return window(nbytes, clock)
     if work == 'memory':
