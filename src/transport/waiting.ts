@@ -113,6 +113,10 @@ export class Waiting {
     this.#spin = options.spin / 1000
   }
 
+  get isActive(): boolean {
+    return this.#active
+  }
+
   get asleep(): boolean {
     return this.#phase === 'asleep'
   }

@@ -348,6 +348,24 @@ describe('shared memory', () => {
     await Promise.all([zero.transport.close(), one.transport.close()])
   })
 
+  for (const [bytes, arrivals] of [
+    [1024, 3],
+    [32_768, 1],
+  ] as const)
+    it(`delivers ${arrivals} of 3 packets of ${bytes} bytes to a rank that waits for one, and all to a rank that polls`, async () => {
+      const [zero, one] = await started(2)
+      const sendThree = (): void => [1, 2, 3].forEach(() => zero.send(1, bytes))
+      one.reaction = () => one.transport.listen(false)
+      sendThree()
+      await one.until(() => one.arrivals.length > 0)
+      expect(one.arrivals).to.have.length(arrivals)
+      sendThree()
+      one.transport.listen(true)
+      one.transport.poll()
+      one.expectFrom(0, Array<number>(6).fill(bytes))
+      await Promise.all([zero.transport.close(), one.transport.close()])
+    })
+
   it('wakes who has gone to sleep for packets, and sent more since than there was room for', async () => {
     const [zero, one] = await started(2)
     one.send(0, 8)

@@ -15,6 +15,11 @@ import { RingReader, RingWriter, type RingMemory } from './ring.ts'
 
 /** How many packets are delivered from one ring before the next ring has its turn. */
 const TURN = 64
+/**
+ * After a message of so many bytes, the next ones stay in the ring if the program has all that it waited for. So it can post their
+ * receives first, which saves an array and a copy for each. Shorter messages are faster if they are delivered together.
+ */
+const LONG = 16 * 1024
 /** How often `next` polls between two pauses. This takes as long as a quick answer. */
 const POLLS = 300
 
@@ -89,15 +94,20 @@ export class LocalPeer implements FastPath {
     return this.left || (this.#reader !== undefined && this.#reader.hasNext)
   }
 
-  /** Delivers the packets that have come. Returns false if there were none. */
-  deliver(): boolean {
-    const { receiver, packet } = this.#peers
+  /**
+   * Delivers the packets that have come. Returns false if there were none.
+   *
+   * @param mayLeave whether packets may stay in the ring once the program waits for none
+   */
+  deliver(mayLeave: boolean): boolean {
+    const { receiver, packet, waiting } = this.#peers
     const { header, body } = packet
     let taken = 0
     while (taken < TURN && this.#reader?.read(header, body) === true) {
       taken++
       receiver.packet(header, body)
       this.release()
+      if (mayLeave && header.bytes >= LONG && !waiting.isActive) break
     }
     const fault = this.#reader?.fault
     if (fault !== undefined) this.#peers.lose(this, `its ring is broken: ${fault}`, true)

@@ -63,8 +63,6 @@ export class SharedMemory implements Transport {
   readonly #polling: { readonly spin: number; oversubscribed: boolean; wakingTime: number }
   readonly waiting: Waiting
   readonly #pipe: WakeUpPipe
-  /** The program waits for packets. */
-  #isActive = false
   #board: SharedBoard | undefined
   #hasTriedBoard = false
   #unserved = 0
@@ -77,7 +75,7 @@ export class SharedMemory implements Transport {
     this.#options = options
     this.waiting = new Waiting(
       {
-        poll: (times) => this.#poll(times),
+        poll: (times) => this.#poll(times, true),
         sleep: () => this.#fallAsleep(),
         wake: () => this.#wakeUp(),
         yield: () => segment.native.yield(),
@@ -112,7 +110,7 @@ export class SharedMemory implements Transport {
     if (!first) return
     this.#peers.flush()
     // If this rank sleeps, it must now be woken for room too, which it did not need when it fell asleep.
-    if (!this.#isActive) this.#watchForRoom()
+    if (!this.waiting.isActive) this.#watchForRoom()
     else if (this.waiting.asleep) {
       this.#peers.waitForRoom()
       this.#peers.flush()
@@ -134,7 +132,6 @@ export class SharedMemory implements Transport {
 
   listen(active: boolean): void {
     if (this.#closed) return
-    this.#isActive = active
     this.waiting.listen(active)
     if (!active) this.#watchForRoom()
   }
@@ -201,15 +198,15 @@ export class SharedMemory implements Transport {
   }
 
   /** Polls at most `times` times for packets and delivers them. Sends what now fits, and serves the board. */
-  #poll(times: number): boolean {
+  #poll(times: number, mayLeave = false): boolean {
     const isIdle = this.#peers.areIdle
-    const hasArrived = this.#deliver(isIdle ? times : Math.min(times, FULL_POLLS))
+    const hasArrived = this.#deliver(isIdle ? times : Math.min(times, FULL_POLLS), mayLeave)
     const hasLeft = !isIdle && this.#peers.flush()
     return hasArrived || hasLeft || this.#serve()
   }
 
   /** Short, because V8 compiles a function with such a loop early, together with all functions that it calls there. */
-  #deliver(times: number): boolean {
+  #deliver(times: number, mayLeave: boolean): boolean {
     let any = false
     for (let left = times; left > 0 && !any; left--) {
       // First, because this poll must find the packets in a new ring. The rank may sleep after it.
@@ -220,7 +217,7 @@ export class SharedMemory implements Transport {
       const { sources } = this.#peers
       for (let i = 0; i < sources.length; i++) {
         const source = sources[i] as LocalPeer
-        if (source.hasNews && source.deliver()) any = true
+        if (source.hasNews && source.deliver(mayLeave)) any = true
       }
     }
     return any
@@ -304,7 +301,7 @@ export class SharedMemory implements Transport {
   /** Another rank has written to the wake-up pipe. */
   #woken(): void {
     if (this.waiting.asleep) this.waiting.woken()
-    else if (!this.#isActive) this.#watchForRoom()
+    else if (!this.waiting.isActive) this.#watchForRoom()
   }
 }
 
