@@ -265,6 +265,10 @@ export class OpenSends {
     this.clock = clock
   }
 
+  get size(): number {
+    return this.#open
+  }
+
   /** @param isLasting whether the payload stays as it is; else it is copied at once */
   begin(send: Outgoing, isLasting: boolean): void {
     if (!isLasting) this.detach(send)

@@ -10,7 +10,7 @@
  *   supplied    The message is small and was announced. The payload follows as soon as there is credit.
  *   buffered    The receiver has not asked for a moment. The promise resolves, and the payload is sent, if there is credit and the
  *               transport needs no event loop for that. Else it is copied. If the receiver can read the copy by itself, it is told the
- *               address.
+ *               address. Ranks that wait for each other in their sends do not wait for that moment, see `SendCycles`.
  *
  * So a send waits for long only if credit and buffer are used up.
  */
@@ -26,6 +26,10 @@ const TICKS_TO_START = 100
 const TICKS_TO_ANSWER = 10
 const WITHDRAWN = 'its message was withdrawn'
 
+/** Collectives do not count: they post their receives before they wait. */
+const awaitsMatch = ({ id, signature, granted, settled }: Outgoing): boolean =>
+  id !== 0 && signature === 0 && !granted && !settled
+
 export class PeerSends {
   readonly #connection: Connection
   readonly #open: OpenSends
@@ -38,6 +42,8 @@ export class PeerSends {
   readonly #small = new Set<Outgoing>()
   /** Sends whose promises had not settled at the last tick. */
   readonly #unsettled = new Set<Outgoing>()
+  /** Sends that the receiver will not match before a send of its own has resolved. */
+  readonly #postponed = new Set<Outgoing>()
   /** True if credit has run out and the peer has not answered for a moment. Then sends are announced at once. */
   #isStalled = false
   /** The tick of the peer's last answer, and the tick in which this rank noticed that the peer had started. */
@@ -96,6 +102,22 @@ export class PeerSends {
       }
     }
     return this.#unsettled.size > 0 || this.#waiting.size > 0
+  }
+
+  /** True while the program waits for a send that the receiver has not matched. */
+  get isWaiting(): boolean {
+    for (const send of this.#unsettled) if (awaitsMatch(send)) return true
+    return false
+  }
+
+  /** The receiver waits in a send of its own, see `SendCycles`. */
+  postponed(): void {
+    for (const send of this.#unsettled) if (awaitsMatch(send)) this.#postponed.add(send)
+  }
+
+  bufferPostponed(): void {
+    for (const send of this.#postponed) this.#buffer(send)
+    this.#postponed.clear()
   }
 
   /**
@@ -365,6 +387,7 @@ export class PeerSends {
 
   #forget(send: Outgoing): void {
     this.#announced.delete(send.id)
+    this.#postponed.delete(send)
     this.#small.delete(send)
   }
 }

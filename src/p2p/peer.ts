@@ -16,6 +16,7 @@ import { causeOfLoss, type CallSites, type Cause, type Departure } from './opera
 import type { OpenSends, Outgoing } from './outgoing.ts'
 import { PeerSends } from './peer-sends.ts'
 import type { PostedReceive } from './receive.ts'
+import { SendCycles } from './send-cycles.ts'
 import type { Outstanding } from './waits.ts'
 
 /** Takes the messages that come from peers. */
@@ -45,16 +46,18 @@ export class Peer extends Connection {
   readonly #messages: PeerMessages
   readonly #disagreement: Disagreement
   readonly #failedCalls: FailedCalls
+  readonly #cycles: SendCycles
   #flushed: (() => void) | undefined = undefined
   #isFlushed = false
   /** The value of `messagesSent` when `flush` was called. */
   #messagesAsked = 0
 
-  constructor(rank: number, services: PeerServices) {
+  constructor(rank: number, services: PeerServices, cycles: SendCycles) {
     super(rank, services)
     this.#messages = services.messages
     this.#disagreement = services.disagreement
     this.#failedCalls = services.failedCalls
+    this.#cycles = cycles
     this.sends = new PeerSends(this, services.open, services.sites)
     this.transfers = new Transfers(this, services.outstanding, services.delivery)
   }
@@ -120,12 +123,22 @@ export class Peer extends Connection {
       case Kind.eager:
         this.#messages.eager(this, header, body)
         return undefined
-      case Kind.announce:
-        return this.#messages.announce(this, header)
+      case Kind.announce: {
+        const problem = this.#messages.announce(this, header)
+        this.#cycles.announced(this, header)
+        return problem
+      }
       case Kind.grant:
         return this.sends.grant(peerId, id, (header.flags & FLAG_IN_PACKETS) !== 0, header.offset)
-      case Kind.done:
-        return this.sends.done(peerId)
+      case Kind.done: {
+        const problem = this.sends.done(peerId)
+        this.#cycles.check()
+        return problem
+      }
+      case Kind.sending:
+        this.sends.postponed()
+        this.#cycles.check()
+        return undefined
       case Kind.expose:
         return this.transfers.exposed(header)
       case Kind.pushed:
@@ -216,10 +229,12 @@ export class Peers {
     if (problem !== undefined) throw new Error(`bug: ${problem}`)
   })
   readonly #services: PeerServices
+  readonly #cycles: SendCycles
   #nudges = 0
 
   constructor(services: PeerServices) {
     this.#services = services
+    this.#cycles = new SendCycles(services.open, this)
   }
 
   get(rank: number): Peer {
@@ -247,7 +262,11 @@ export class Peers {
 
   #make(rank: number): Peer {
     const services = this.#services
-    return new Peer(rank, rank === services.header.source ? { ...services, transport: this.own } : services)
+    return new Peer(
+      rank,
+      rank === services.header.source ? { ...services, transport: this.own } : services,
+      this.#cycles,
+    )
   }
 }
 
@@ -305,6 +324,16 @@ export class Transfers {
     this.#connection = connection
     this.#outstanding = outstanding
     this.#delivery = delivery
+  }
+
+  /** The number of payloads for which this rank has asked, and that are not here yet. */
+  get size(): number {
+    return this.#transfers.size
+  }
+
+  /** The number of announced messages for which it has not asked. */
+  get unasked(): number {
+    return this.#announced.size - this.#transfers.size
   }
 
   announced(arrival: Arrival): void {

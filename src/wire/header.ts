@@ -14,7 +14,7 @@ import { byteLengthOf } from './types.ts'
 export const HEADER_BYTES = 64
 export const HEADER_WORDS = HEADER_BYTES / 4
 const MAGIC = 0x5a4d // "ZM"
-export const PROTOCOL_VERSION = 9
+export const PROTOCOL_VERSION = 10
 
 export const Kind = Object.freeze({
   /** A whole message: envelope and payload. */
@@ -57,9 +57,11 @@ export const Kind = Object.freeze({
   line: 13,
   /** Between members of a communicator: collective number `tag` has failed here, because process `id` has left; the body says how. */
   failed: 14,
+  /** Receiver to sender: I wait in a send of my own, and have no receive for what you have announced. */
+  sending: 15,
 } as const)
 export type Kind = (typeof Kind)[keyof typeof Kind]
-export const LAST_KIND = 14
+export const LAST_KIND = 15
 
 /** Flag: the sender wants `done` as soon as the message is matched. */
 export const FLAG_SYNCHRONOUS = 1
