@@ -12,7 +12,9 @@ const PLACE = 2 ** 40
 /** The rooms have the numbers 1 to `ROOMS`. */
 export const ROOMS = 64
 /** A value takes ten times as long to get into new memory. So the first rooms keep theirs: enough for so many bytes in values of one size. */
-export const ROOM_BYTES = 64 * 2 ** 20
+const ROOM_BYTES = 64 * 2 ** 20
+/** No room keeps more. A longer value needs new memory anyway where it is read, because glibc keeps no such blocks. */
+const LONGEST_KEPT = 32 * 2 ** 20
 /** Each process maps the beginning of each place, because to copy there takes a third of the time of a read or write. */
 const WINDOW = 4 * 2 ** 20
 /** The first page has the text by which the file is recognised, and from this word on, for each room whether it is full. */
@@ -93,7 +95,8 @@ export class RoomFile implements Rooms {
 
   discard(room: number): void {
     const length = this.#lengthOf(room)
-    if ((room - 1) * length >= ROOM_BYTES || length > WINDOW) this.#native.discard(this.#file, room * PLACE, PLACE)
+    if ((room - 1) * length >= ROOM_BYTES || length > LONGEST_KEPT)
+      this.#native.discard(this.#file, room * PLACE, PLACE)
   }
 
   free(room: number): void {
