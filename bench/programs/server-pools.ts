@@ -3,6 +3,7 @@
  *
  *   call      one call with a number
  *   waiting   `size` calls at once, each with 1 MB of its own
+ *   image     one call with `size` bytes, which it returns
  *   idle      `size` calls that wait for 100 ms, of which each worker runs 20 at once
  *   requests  `size` requests of 0.3 ms, of which eight are under way at a time
  *   map       a map over `size` numbers, beside Python's multiprocessing.Pool
@@ -63,12 +64,14 @@ const megabytes = Array.from({ length: 100 }, () => new Uint8Array(1_000_000).fi
 
 /** The first round makes them. It is not measured, so no contestant's time includes that. */
 let numbers: readonly number[] | undefined
+let image: Uint8Array | undefined
 
 async function round(pool: Pool, work: string, size: number): Promise<void> {
   const all = (task: keyof Tasks, value: unknown): Promise<unknown> =>
     Promise.all(Array.from({ length: size }, () => pool.run(task, value)))
   if (work === 'call') await pool.run('increase', 1)
   if (work === 'waiting') await Promise.all(megabytes.slice(0, size).map((own) => pool.run('lengthOf', own)))
+  if (work === 'image') await pool.run('echo', (image ??= new Uint8Array(size).fill(1)))
   if (work === 'idle') await all('wait', 100)
   if (work === 'map') await pool.increaseAll?.((numbers ??= Array.from({ length: size }, (_, i) => i)))
   if (work !== 'requests') return

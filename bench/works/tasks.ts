@@ -46,6 +46,7 @@ export function taskWorks(mode: Mode): Work[] {
 const SERVER_WORKS = [
   { work: 'call', size: 1, title: 'one call with a number' },
   { work: 'waiting', size: 100, title: '100 calls at once, each with 1 MB of its own' },
+  { work: 'image', size: 8 * MIB, title: 'one call with an image, there and back' },
   { work: 'idle', size: 200, title: '200 calls that wait for 100 ms, 20 at once on each worker' },
   { work: 'requests', size: 500, title: '500 requests of 0.3 ms, eight at a time' },
   { work: 'map', size: 1_000_000, title: 'a map over a million numbers' },
