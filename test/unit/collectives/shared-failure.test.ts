@@ -1,6 +1,6 @@
 import { expect } from 'chai'
 import { allgatherShared } from '../../../src/collectives/allgather.ts'
-import { foldShared } from '../../../src/collectives/reduce.ts'
+import { foldShared } from '../../../src/collectives/reduce-on-board.ts'
 import { alltoallShared } from '../../../src/collectives/alltoall.ts'
 import { broadcastShared } from '../../../src/collectives/broadcast.ts'
 import type { Board } from '../../../src/collectives/board.ts'
