@@ -19,9 +19,10 @@ export function viewLike<A extends TypedArray>(array: A, memory: ArrayBuffer, at
 }
 
 export function copyOf<A extends TypedArray>(array: A): A {
-  const copy = allocateLike(array, array.length)
-  assign(copy, array)
-  return copy
+  // The constructor does not clear the new memory first.
+  const Type = classNamed(array[Symbol.toStringTag]) as unknown as new (source: A) => A
+  const copy = new Type(array)
+  return Buffer.isBuffer(array) ? (Buffer.from(copy.buffer) as TypedArray as A) : copy
 }
 
 export function assign(target: TypedArray, source: TypedArray): void {

@@ -27,8 +27,24 @@ export function foldInOrder<T>(values: T[], combine: (lower: T, higher: T, first
 }
 
 /** The first rank of the run of `span` ranks with which the run of `rank` is combined. It may lie beyond the last rank. */
-export function neighbourRun(rank: number, span: number): number {
+function neighbourRun(rank: number, span: number): number {
   return (rank & -span) ^ span
+}
+
+/**
+ * The messages of a rank when only `root` needs the result. It combines the partial results of `sources` with its own, in this order,
+ * and sends that to `destination`, which the root has not. The root holds the result of its run, and the first rank that of any other.
+ */
+export function handOverOf(rank: number, size: number, root: number): { sources: number[]; destination?: number } {
+  const sources: number[] = []
+  for (let span = 1; span < size; span *= 2) {
+    const other = neighbourRun(rank, span)
+    if (other >= size) continue
+    const isForRoot = neighbourRun(root, span) === (rank & -span)
+    if (rank !== root && (isForRoot || other < rank)) return { sources, destination: isForRoot ? root : other }
+    sources.push(other)
+  }
+  return { sources }
 }
 
 /**

@@ -12,7 +12,7 @@ import { checkCut, checkOp, checkPartition, place } from './arguments.ts'
 import { assign, copyOf, describeValue, sameType, slice } from './array.ts'
 import { balanced, blockOf, blocksOf, piecesOf, type Cut, type Partition } from './blocks.ts'
 import { SENT, boardFor, both, exchange, copyValue, type Channel } from './channel.ts'
-import { foldInOrder, neighbourRun, swapOf } from './fold-order.ts'
+import { foldInOrder, handOverOf, swapOf } from './fold-order.ts'
 import type { Kernel } from './kernels.ts'
 import { agreementOf, applyOp, describeOp, isBuiltIn, kernelFor, operandOf, type AnyOp, type Op } from './op.ts'
 import { dissemination, othersOf, swapWithAll } from './patterns.ts'
@@ -111,7 +111,9 @@ function inPlace(
   if (kernel === undefined) return undefined
   const board = boardFor(channel, verbOf(root))
   if (board !== undefined) return (work) => foldShared(channel, board, work, kernel, root)
-  if (root !== undefined) return undefined
+  // A single number travels more quickly as a value.
+  if (root !== undefined && array.length === 1) return undefined
+  if (root !== undefined) return (work) => reduceBinomialInto(channel, work, vectorKernel(kernel, work), root)
   const foldHere = byMessages ?? foldFor(channel, array.byteLength)
   if (foldHere === undefined) return undefined
   const combine = vectorKernel(kernel, array)
@@ -234,18 +236,35 @@ export async function allreduceBlocks(channel: Channel, target: TypedArray, kern
  */
 export async function reduceBinomial(channel: Channel, own: unknown, combine: Combine, root: number): Promise<unknown> {
   const { rank, size } = channel
+  const { sources, destination } = handOverOf(rank, size, root)
   let partial = own
-  for (let span = 1; span < size; span *= 2) {
-    const other = neighbourRun(rank, span)
-    if (other >= size) continue
-    const isForRoot = neighbourRun(root, span) === (rank & -span)
-    if (rank !== root && (isForRoot || other < rank)) {
-      await channel.send(partial, isForRoot ? root : other)
-      return partial
-    }
-    partial = combineWith(combine, partial, rank, await channel.receive(other), other)
-  }
+  for (const source of sources) partial = combineWith(combine, partial, rank, await channel.receive(source), source)
+  if (destination !== undefined) await channel.send(partial, destination)
   return partial
+}
+
+/** The same for arrays, without a new one for each step. Only the root writes `work`, once it has all operands. */
+async function reduceBinomialInto(channel: Channel, work: TypedArray, kernel: Kernel, root: number): Promise<void> {
+  const { rank, size, scratch } = channel
+  const { sources, destination } = handOverOf(rank, size, root)
+  const { length } = work
+  // A leaf receives nothing, and a root with one source has no partial result. So one array is enough for them.
+  const arrays = Math.min(2, sources.length + (rank === root ? 0 : 1))
+  const memory = scratch.take(work, arrays * length)
+  const own = slice(memory, 0, length)
+  const received = slice(memory, (arrays - 1) * length, length)
+  // The caller may change its value after the call. On the root, `work` is a copy or the target.
+  let partial = rank === root ? work : own
+  if (rank !== root) assign(own, work)
+  for (const source of sources) {
+    await channel.receiveInto(received, source)
+    const result = rank === root && source === sources.at(-1) ? work : own
+    if (source < rank) kernel(received, partial, result)
+    else kernel(partial, received, result)
+    partial = result
+  }
+  if (destination !== undefined) await channel.send(partial, destination)
+  scratch.give(memory)
 }
 
 /** Resolves with block `rank` of the fold of all arrays, cut as `cut` says, or balanced. */

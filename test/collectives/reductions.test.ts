@@ -8,6 +8,7 @@ import {
   exclusiveScan,
   scan,
 } from '../../src/collectives/reduce.ts'
+import type { Channel } from '../../src/collectives/channel.ts'
 import { Op } from '../../src/collectives/op.ts'
 import { algorithmsOf } from '../../src/collectives/select.ts'
 import type { TypedArray } from '../../src/wire/types.ts'
@@ -108,6 +109,17 @@ describe('reductions', () => {
         }
     })
 
+  it('reduceInto by messages leaves the target of the root as it was if the last operand does not come', async () => {
+    const [root, ...others] = new ChannelNetwork(3, 1).channels as [Channel, ...Channel[]]
+    const lost = new Error('rank 2 is lost')
+    const receiveInto: Channel['receiveInto'] = (target, source) =>
+      source === 2 ? Promise.reject(lost) : root.receiveInto(target, source)
+    const target = new Float64Array(1000).fill(1)
+    for (const channel of others) void reduceInto(channel, copyOf(target), sum, 0)
+    expect(await reduceInto({ ...root, receiveInto }, target, sum, 0).catch((error: unknown) => error)).to.equal(lost)
+    expect(new Set(target)).to.deep.equal(new Set([1]))
+  })
+
   describe('in rank order', () => {
     for (const size of ranks(17).map((rank) => rank + 1))
       it(`joins text on ${size} ranks, for every root`, async () => {
@@ -160,6 +172,21 @@ describe('reductions', () => {
             for (const result of results) seen.add(Buffer.from(result.buffer).toString('hex'))
           }
           expect([...seen]).to.have.length(1)
+        }
+      })
+    for (const size of SIZES)
+      it(`reduce of arrays on ${size} ranks is allreduce, for every root, although the values change at once`, async () => {
+        const valueOf = (rank: number): Float64Array =>
+          Float64Array.from({ length: 1000 }, (_, i) => 0.1 ** rank / (i + 1))
+        const [expected] = await onNetwork(size, (channel) => allreduce(channel, valueOf(channel.rank), Op.sum))
+        for (const root of ranks(size)) {
+          const results = await onNetwork(size, (channel) => {
+            const value = valueOf(channel.rank)
+            const result = reduce(channel, value, Op.sum, root)
+            value.fill(NaN)
+            return result
+          })
+          expect(results[root]).to.deep.equal(expected)
         }
       })
     for (const size of SIZES)
