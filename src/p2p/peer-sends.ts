@@ -115,9 +115,14 @@ export class PeerSends {
     for (const send of this.#unsettled) if (awaitsMatch(send)) this.#postponed.add(send)
   }
 
-  bufferPostponed(): void {
-    for (const send of this.#postponed) this.#buffer(send)
-    this.#postponed.clear()
+  /** @param mayWait whether a payload may wait for this rank's event loop. Else only those are buffered that the receiver can read */
+  bufferPostponed(mayWait: boolean): void {
+    const { rank, transport } = this.#connection
+    for (const send of this.#postponed) {
+      if (!mayWait && transport.expose?.(rank, send.body, true) === undefined) return
+      this.#postponed.delete(send)
+      this.#buffer(send)
+    }
   }
 
   /**

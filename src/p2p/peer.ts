@@ -234,7 +234,7 @@ export class Peers {
 
   constructor(services: PeerServices) {
     this.#services = services
-    this.#cycles = new SendCycles(services.open, this)
+    this.#cycles = new SendCycles(services.header.source, services.open, this)
   }
 
   get(rank: number): Peer {

@@ -11,6 +11,10 @@
  * In a cycle, each open send is an announcement at another rank. So the second rule holds for at least one rank. In a pipeline, the first
  * rank has no announcement and the last one no send. The ranks between them get at most one message ahead.
  *
+ * A buffered payload that the receiver cannot read by itself waits while its sender computes, which would stop a pipeline. So there is a
+ * third rule for it: the rank buffers only if a send and an announcement both lead to lower ranks, or both to higher ones. Each cycle has
+ * such ranks, and a pipeline in the order of the ranks has none.
+ *
  * Only packets start a check. That is enough, because the last rank that enters a cycle announces its message to one that waits already.
  */
 import { FLAG_FOLLOWED, Kind, type Header } from '../wire/header.ts'
@@ -27,13 +31,15 @@ interface Partner extends Connection {
 }
 
 export class SendCycles {
+  readonly #rank: number
   readonly #open: OpenSends
   readonly #peers: Iterable<Partner>
   /** Peers with an announcement that has come since this rank last told them that it waits in a send. */
   readonly #untold = new Set<Partner>()
   #isDue = false
 
-  constructor(open: OpenSends, peers: Iterable<Partner>) {
+  constructor(rank: number, open: OpenSends, peers: Iterable<Partner>) {
+    this.#rank = rank
     this.#open = open
     this.#peers = peers
   }
@@ -46,7 +52,7 @@ export class SendCycles {
     this.check()
   }
 
-  /** Applies both rules after the packets that have arrived together, because one of them may match a send. */
+  /** Applies the rules after the packets that have arrived together, because one of them may match a send. */
   check(): void {
     if (this.#isDue || this.#open.size === 0) return
     this.#isDue = true
@@ -65,6 +71,9 @@ export class SendCycles {
     for (const peer of this.#untold)
       if (peer.transfers.unasked > 0 && peer.departure === undefined) peer.signal(Kind.sending)
     this.#untold.clear()
-    if (announcements >= this.#open.size) for (const { sends } of this.#peers) sends.bufferPostponed()
+    if (announcements < this.#open.size) return
+    const sideOf = ({ rank }: Partner): number => Math.sign(rank - this.#rank)
+    const sides = new Set([...this.#peers].filter(({ transfers }) => transfers.unasked > 0).map(sideOf))
+    for (const peer of this.#peers) peer.sends.bufferPostponed(sides.has(sideOf(peer)))
   }
 }

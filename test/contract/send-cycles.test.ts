@@ -11,9 +11,12 @@ const PING = 1
 /** The destinations of a rank's sends, in their order. */
 type Pattern = (rank: number, size: number) => number[]
 
+/** On more than two ranks, this needs the clock unless receivers can read payloads by themselves. */
+const THREE_IN_A_ROW: Pattern = (rank, size) => Array.from({ length: 3 }, () => (rank + 1) % size)
+
 const PATTERNS: Readonly<Record<string, Pattern>> = {
+  'a ring with three messages in a row': THREE_IN_A_ROW,
   'a ring': (rank, size) => [(rank + 1) % size],
-  'a ring with three messages in a row': (rank, size) => Array.from({ length: 3 }, () => (rank + 1) % size),
   'a ring in which only one rank has three messages': (rank, size) => (rank === 0 ? [1, 1, 1] : [(rank + 1) % size]),
   'a ring in both directions': (rank, size) => [(rank + 1) % size, (rank + size - 1) % size],
   'a row in both directions': (rank, size) => [rank - 1, rank + 1].filter((other) => other >= 0 && other < size),
@@ -23,6 +26,8 @@ const PATTERNS: Readonly<Record<string, Pattern>> = {
 for (const { name, open } of NETWORKS)
   describe(`cycles of sends over ${name}`, () => {
     let job: TestJob
+    /** The transport gives receivers the addresses of buffered payloads. */
+    const isReadable = /direct reads|shared memory/.test(name)
 
     async function start(size: number): Promise<readonly RankCommunicator[]> {
       job = await makeJob(size, open)
@@ -45,7 +50,7 @@ for (const { name, open } of NETWORKS)
     const buffered = (): number[] => job.endpoints.map((endpoint) => [...endpoint.buffered()].length)
 
     for (const [title, pattern] of Object.entries(PATTERNS))
-      for (const size of [2, 4])
+      for (const size of pattern === THREE_IN_A_ROW && !isReadable ? [2] : [2, 4])
         it(`need not wait for the clock in ${title}, on ${size} ranks`, async () => {
           const ranks = await start(size)
           const program = async (world: RankCommunicator): Promise<void> => {
@@ -78,9 +83,9 @@ for (const { name, open } of NETWORKS)
       expect(buffered()).to.deep.equal([0, 0, 0])
     })
 
-    it('let a rank in the middle of a longer pipeline get only one message ahead', async () => {
+    it(`let a rank in the middle of a longer pipeline get ${isReadable ? 'only one' : 'no'} message ahead`, async () => {
       await fillPipeline(4)
-      expect(buffered()).to.deep.equal([0, 1, 0, 0])
+      expect(buffered()).to.deep.equal([0, isReadable ? 1 : 0, 0, 0])
     })
 
     it('leave synchronous sends waiting', async () => {
