@@ -73,7 +73,8 @@ async function swap(task: Task, point: Point): Promise<number[]> {
       value = received
     }
   })
-  checkEcho('array', point.size, value)
+  // One of them was empty at first.
+  for (const array of [value, target]) checkEcho('array', point.size, array)
   return seconds
 }
 
