@@ -121,13 +121,20 @@ describe('rows of a table', () => {
       expect(found).to.deep.equal(expected)
     })
 
-  it('have a property of their own for each column', async () => {
-    const { found } = await table('__proto__,toString\n1,2')
-    expect(Object.entries(found[0] ?? {})).to.deep.equal([
-      ['__proto__', '1'],
-      ['toString', '2'],
-    ])
-    expect(Object.getPrototypeOf(found[0])).to.equal(Object.prototype)
+  for (const count of [2, 3000])
+    it(`have a property of their own for each of ${count} columns`, async () => {
+      const names = ['__proto__', 'toString', ...Array.from({ length: count - 2 }, (_, index) => `gene${index}`)]
+      const { found } = await table(`${names.join()}\n${[...names.keys()].join()}`)
+      expect(Object.entries(found[0] ?? {})).to.deep.equal(names.map((name, index) => [name, String(index)]))
+      expect(Object.getPrototypeOf(found[0])).to.equal(Object.prototype)
+    })
+
+  // To compare each name with all others would take minutes.
+  it('find a name that occurs twice among 400,000 in the time of a test', async () => {
+    const names = Array.from({ length: 400_000 }, (_, index) => `gene${index}`)
+    writeFileSync(path, `${names.join()},gene7\n`)
+    const found = rows(path, {}, jobs[0]?.ranks[0]).next()
+    expect(await found.catch(String)).to.include('the name "gene7" occurs twice')
   })
 
   for (const [name, content, options, expected] of [
