@@ -66,7 +66,7 @@ export function copyValue<T>(channel: Channel, value: T): T {
     case 'undefined':
       return value
     default:
-      return value === null ? value : (channel.codec.pack(value).value as T)
+      return value === null ? value : channel.codec.copy(value)
   }
 }
 

@@ -139,7 +139,7 @@ function textOf(value: unknown): string {
 }
 
 function isCarried(value: unknown): boolean {
-  return readOr(undefined, () => codec.pack(value)) !== undefined
+  return readOr(undefined, () => [codec.copy(value)]) !== undefined
 }
 
 /** Also of another realm, as of `node:vm`. */

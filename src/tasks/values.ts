@@ -76,7 +76,7 @@ export function copyLast(values: unknown[]): boolean {
   const last = values[values.length - 1]
   if (typeof last !== 'object' || last === null) return true
   try {
-    const copy = copyOfFew([last], false)?.[0] ?? (sizeOf(last) < RARE_BYTES ? codec.pack(last).value : undefined)
+    const copy = copyOfFew([last], false)?.[0] ?? (sizeOf(last) < RARE_BYTES ? codec.copy(last) : undefined)
     values[values.length - 1] = copy ?? last
     return copy !== undefined
   } catch {
@@ -106,7 +106,7 @@ function shallowCopyOf(value: object, isAlone: boolean): object | undefined {
   if (!isLeaf) return undefined
   return isAlone && ArrayBuffer.isView(value) && value.byteLength >= LARGE
     ? copyOfArray(value)
-    : (codec.pack(value).value as object)
+    : codec.copy(value)
 }
 
 function isRecord(value: object): value is Record<string, unknown> {
@@ -120,7 +120,7 @@ const latest = new WeakMap<object, WeakRef<ArrayBufferView>>()
 function copyOfArray(array: ArrayBufferView): ArrayBufferView {
   const before = latest.get(array)?.deref()
   if (before !== undefined && Buffer.compare(bytesOf(before), bytesOf(array)) === 0) return before
-  const copy = codec.pack(array).value as ArrayBufferView
+  const copy = codec.copy(array)
   latest.set(array, new WeakRef(copy))
   return copy
 }

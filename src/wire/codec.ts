@@ -30,13 +30,6 @@ export interface Encoding {
   isLasting: boolean
 }
 
-/** A value as it would arrive, and the bytes of which it can be made again, to which nobody else writes. */
-export interface Packed {
-  readonly type: number
-  readonly bytes: Uint8Array
-  readonly value: unknown
-}
-
 /** A value that was encoded before its turn to be sent. `encode` takes it in place of the value. */
 export class Prepared {
   readonly encoding: Encoding
@@ -175,15 +168,13 @@ export class Codec {
     }
   }
 
-  /** A value's bytes in memory of their own. Throws as `encode` does. */
-  pack(value: unknown): Packed {
-    const { type, bytes: length, body } = this.encode(value)
-    if (!isRaw(type)) {
-      const bytes = bodyOf(body).bytes.slice()
-      return { type, bytes, value: this.decode(type, bytes) }
-    }
-    const copy = take(type, bodyOf(body), length)
-    return { type, bytes: copy instanceof ArrayBuffer ? new Uint8Array(copy) : bodyOf(copy).bytes, value: copy }
+  /** A value as it would arrive, in memory of its own. Its large arrays are copied only once. Throws as `encode` does. */
+  copy<T>(value: T): T {
+    const { type, bytes, body, rest } = this.encode(value, FIRST_BYTES)
+    if (type !== Code.parts) return this.unpack(type, bodyOf(body), bytes) as T
+    const parts = new Parts(bytes)
+    for (const piece of [bodyOf(body).bytes, ...rest]) parts.add(piece)
+    return this.join(parts) as T
   }
 
   /** The value of any type whose `length` bytes are the first of a body. Throws `ERR_PROTOCOL` as `decode` does. */

@@ -74,7 +74,7 @@ export class ChannelNetwork {
     if (source === destination) throw new Error(`bug: rank ${source} sends to itself`)
     const lane = this.#lane(source, destination)
     const isBorrowed = isTypedArray(value) && value.byteLength > 64
-    const kept = isBorrowed ? value : value instanceof Prepared ? this.#codec.pack(value).value : own(value)
+    const kept = isBorrowed ? value : value instanceof Prepared ? this.#codec.copy(value) : own(value)
     this.traffic.messages += 1
     for (const part of Array.isArray(value) ? value : [value])
       this.traffic.bytes += isTypedArray(part) ? part.byteLength : 0

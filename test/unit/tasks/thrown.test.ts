@@ -1,12 +1,12 @@
 import { inspect } from 'node:util'
 import { runInNewContext } from 'node:vm'
 import { expect } from 'chai'
-import { describeThrown, reviveThrown, type Thrown } from '../../../src/tasks/thrown.ts'
+import { describeThrown, reviveThrown } from '../../../src/tasks/thrown.ts'
 import { codec } from '../../../src/tasks/values.ts'
 
 /** An error as it arrives at another rank. */
 function arrived<T>(error: T, near: readonly unknown[] = []): Promise<T> {
-  return reviveThrown(codec.pack(describeThrown(error, 1, 'a test')).value as Thrown, near) as Promise<T>
+  return reviveThrown(codec.copy(describeThrown(error, 1, 'a test')), near) as Promise<T>
 }
 
 describe('what a task throws', () => {

@@ -32,9 +32,9 @@ function arrived<T>(value: T): T {
 }
 
 function expectCarried(value: unknown): void {
-  const copy = arrived(value)
   // Object.is for what is inside too: −0 is not 0, a hole is not undefined, prototypes count.
-  expect(isDeepStrictEqual(copy, value), `${inspect(value)} arrived as ${inspect(copy)}`).to.equal(true)
+  for (const copy of [arrived(value), codec.copy(value)])
+    expect(isDeepStrictEqual(copy, value), `${inspect(value)} arrived as ${inspect(copy)}`).to.equal(true)
 }
 
 describe('an array of more than 4 GiB', () => {
@@ -727,10 +727,21 @@ describe('Codec', () => {
     expect(own.encode([new Error('x')]).body.buffer.byteLength).to.be.below(1 << 20)
   })
 
-  it('packs an ArrayBuffer as a copy of its bytes', () => {
-    const buffer = Uint8Array.of(1, 2, 3).buffer
-    const { bytes, value } = codec.pack(buffer)
-    new Uint8Array(buffer).fill(9)
-    expect([...bytes, ...new Uint8Array(value as ArrayBuffer)]).to.deep.equal([1, 2, 3, 1, 2, 3])
-  })
+  for (const length of [3, 40_000, 2_000_000])
+    for (const [form, wrap] of Object.entries<(bytes: Uint8Array) => unknown>({
+      'an ArrayBuffer': ({ buffer }) => buffer,
+      'an object with arrays': (bytes) => ({ bytes, few: bytes.subarray(1, 3), rest: bytes.subarray(1), again: bytes }),
+      'many short arrays': (bytes) => Array.from({ length: 100 }, () => bytes.subarray(0, length / 100)),
+      'a cycle': (bytes) => {
+        const node: Record<string, unknown> = { bytes, pattern: /a/ }
+        return Object.assign(node, { node })
+      },
+    }))
+      it(`copies ${form} of ${length} bytes into memory that neither the caller nor the next copy changes`, () => {
+        const make = (): Uint8Array => new Uint8Array(length).map((_, index) => index % 251)
+        const bytes = make()
+        const copy = codec.copy(wrap(bytes))
+        codec.copy(wrap(bytes.fill(9)))
+        expect(isDeepStrictEqual(copy, wrap(make()))).to.equal(true)
+      })
 })
