@@ -1,5 +1,6 @@
 /** Makes, copies, compares and describes typed arrays. A Buffer stays a Buffer. */
-import { classNamed, isTypedArray, type TypedArray, type TypedArrayName } from '../wire/types.ts'
+import { copyOfBytes, HUGE_BYTES, inHugePages } from '../wire/new-memory.ts'
+import { bytesOf, classNamed, isTypedArray, type TypedArray, type TypedArrayName } from '../wire/types.ts'
 
 type ArrayName = TypedArrayName | 'Buffer'
 
@@ -11,7 +12,7 @@ export function arrayName(array: TypedArray): ArrayName {
 export function allocateLike<A extends TypedArray>(array: A, length: number): A {
   // Buffer.alloc's result is a Buffer; the constructor by name, not `array.constructor`, as that may be a subclass.
   const Type = classNamed(array[Symbol.toStringTag])
-  return (Buffer.isBuffer(array) ? Buffer.alloc(length) : new Type(length)) as A
+  return inHugePages(Buffer.isBuffer(array) ? Buffer.alloc(length) : new Type(length)) as A
 }
 
 export function viewLike<A extends TypedArray>(array: A, memory: ArrayBuffer, at: number, length: number): A {
@@ -20,8 +21,8 @@ export function viewLike<A extends TypedArray>(array: A, memory: ArrayBuffer, at
 
 export function copyOf<A extends TypedArray>(array: A): A {
   // The constructor does not clear the new memory first.
-  const Type = classNamed(array[Symbol.toStringTag]) as unknown as new (source: A) => A
-  const copy = new Type(array)
+  const Type = classNamed(array[Symbol.toStringTag]) as unknown as new (source: A | ArrayBuffer) => A
+  const copy = new Type(array.byteLength < HUGE_BYTES ? array : copyOfBytes(bytesOf(array)))
   return Buffer.isBuffer(array) ? (Buffer.from(copy.buffer) as TypedArray as A) : copy
 }
 

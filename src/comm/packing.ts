@@ -4,6 +4,7 @@
  */
 import { checkIntegers, isMpiError, refuse } from '../errors.ts'
 import { NotedResult } from '../p2p/operation.ts'
+import { inHugePages } from '../wire/new-memory.ts'
 import { classNamed, checkArray, type TypedArray } from '../wire/types.ts'
 import { checkOptions } from './arguments.ts'
 
@@ -106,7 +107,7 @@ export function pack<A extends TypedArray>(from: Part<A>): A {
   // All typed arrays copy elements alike; the compiler needs one of them.
   const array = from.array as Float64Array
   const Type = classNamed(array[Symbol.toStringTag]) as Float64ArrayConstructor
-  const memory = new Type(from.length)
+  const memory = inHugePages(new Type(from.length))
   eachTable(from, (start, at, rows, row, columns, column) => {
     for (let i = 0; i < rows; i++, start += row, at += columns)
       if (column === 1 && columns > FEW) memory.set(array.subarray(start, start + columns), at)

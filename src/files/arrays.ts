@@ -9,6 +9,7 @@ import { balancedBlock, hostName, world, type Communicator, type Part, type Type
 import type { TypedArrayConstructor } from '../tasks/shared.ts'
 import { agree, fromRoot } from '../together.ts'
 import { loadNative } from '../transport/native.ts'
+import { inHugePages } from '../wire/new-memory.ts'
 import { bytesOf, isTypedArray, TYPED_ARRAYS } from '../wire/types.ts'
 import { checkCall, onAllRanks } from './calls.ts'
 import * as npy from './npy.ts'
@@ -279,10 +280,9 @@ export async function readArray<A extends TypedArray>(
       throw new TypeError(`type is ${wanted.name ?? String(wanted)}; legal: ${Type.name}, which ${name} has`)
     const { start: from, shape } = blockIn(whole, place, communicator)
     const array = new (wanted ?? Type)(npy.elementCount(shape))
-    const native = array.byteLength < LARGE ? '' : loadNative()
-    // Puts the array into huge pages, where the system has any.
-    if (typeof native === 'object') native.address(array)
-    await readBlock(file, npy.placesIn(whole, from, shape), array, head.length)
+    // A rank that has not communicated has no system calls yet.
+    if (array.byteLength >= LARGE) loadNative()
+    await readBlock(file, npy.placesIn(whole, from, shape), inHugePages(array), head.length)
     if (!isNative) npy.swapBytes(array)
     return { array: array as A, shape, start: from, whole }
   } finally {

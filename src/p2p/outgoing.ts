@@ -1,5 +1,6 @@
 /** Sends that have not left at once, and the memory in which their payloads wait. */
 import type { Transport } from '../transport/transport.ts'
+import { newBytes } from '../wire/new-memory.ts'
 import { byteLengthOf, bytesOf } from '../wire/types.ts'
 import type { CallSite, DescribedSend, Scope } from './operation.ts'
 import type { Outstanding } from './waits.ts'
@@ -180,7 +181,7 @@ export class SendBuffer {
   #make(size: number): Uint8Array {
     // Otherwise, free pieces of other sizes would take memory beyond the limit.
     if (this.heldBytes + size > this.#limit) this.#clear()
-    if (size > CUT_BYTES) return new Uint8Array(Buffer.allocUnsafeSlow(size).buffer)
+    if (size > CUT_BYTES) return new Uint8Array(newBytes(size).buffer)
     const slab = new Uint8Array(Buffer.allocUnsafeSlow(SLAB_BYTES).buffer)
     for (let at = size; at + size <= SLAB_BYTES; at += size) this.#keep(slab.subarray(at, at + size), size)
     return slab.subarray(0, size)

@@ -104,9 +104,7 @@ function shallowCopyOf(value: object, isAlone: boolean): object | undefined {
   if (Array.isArray(value)) return hasKeysBesideIndexes(value, value.length) ? undefined : value.slice()
   const isLeaf = value instanceof Date || rawCodeOf(value) !== undefined
   if (!isLeaf) return undefined
-  return isAlone && ArrayBuffer.isView(value) && value.byteLength >= LARGE
-    ? copyOfArray(value)
-    : codec.copy(value)
+  return isAlone && ArrayBuffer.isView(value) && value.byteLength >= LARGE ? copyOfArray(value) : codec.copy(value)
 }
 
 function isRecord(value: object): value is Record<string, unknown> {

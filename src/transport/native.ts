@@ -6,9 +6,8 @@ import { closeSync, existsSync, openSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import { join } from 'node:path'
 import { installationOf } from '../package.ts'
+import { askForHugePagesBy, HUGE_BYTES } from '../wire/new-memory.ts'
 
-/** The smallest array that is moved to huge pages, as in NumPy. */
-const LEAST_BYTES = 4 * 1024 * 1024
 /** The largest ordinary page of any system. */
 const PAGE = 64 * 1024
 const HUGE_PAGE = 2 * 1024 * 1024
@@ -46,7 +45,7 @@ export class HugePages {
   /** An array that begins at `address` is about to be copied. */
   copied(array: ArrayBufferView, address: number): void {
     const bytes = array.byteLength
-    if (bytes < LEAST_BYTES) return
+    if (bytes < HUGE_BYTES) return
     const range = this.#ranges.get(array.buffer)
     if (range === undefined || address < range.start || address + bytes > range.end)
       this.#ranges.set(array.buffer, this.#wished(address, address + bytes))
@@ -250,6 +249,7 @@ function bind(koffi: Koffi) {
   const allowed = new Uint8Array(MOST_CORES / 8)
   let mutex: ReturnType<typeof bindMutex> | undefined
   const hugePages = new HugePages(call('int madvise(uintptr_t, size_t, int)'))
+  askForHugePagesBy((array) => hugePages.copied(array, Number(koffi.address(array))))
 
   /** Copies all of `memory` from or to `address` in another process. Returns false if the system refuses. */
   const move = (copy: NativeFunction, pid: number, address: number, memory: ArrayBufferView): boolean => {

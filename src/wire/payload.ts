@@ -6,6 +6,7 @@ import { constants } from 'node:buffer'
 import { MpiError, withArticle } from '../errors.ts'
 import { unboxed } from '../unboxed.ts'
 import type { Body } from './body.ts'
+import { copyOfBytes, newBytes } from './new-memory.ts'
 import { TYPED_ARRAYS, type TypedArray, type TypedArrayName } from './types.ts'
 
 /** The types that travel raw, by name; everything else is `object`. */
@@ -37,7 +38,7 @@ const FLOAT64 = 1 + TYPED_ARRAYS.indexOf(Float64Array)
 const SMALL_BYTES = 64
 /** The same for doubles in doubles, which need no view of the target's bytes. */
 const LOOP_BYTES = 256
-/** From here on the constructor of an array copies more quickly than `slice`, which clears the new memory first. */
+/** From here on `copyOfBytes` is quicker than `slice`, which clears the new memory first. */
 const UNCLEARED_BYTES = 32_768
 
 /** By code; what is missing is an object. */
@@ -105,8 +106,7 @@ export function take(code: number, body: Body, length: number): RawValue {
     bytes.buffer instanceof ArrayBuffer
   )
     return over(code, bytes.buffer, length)
-  if (length >= UNCLEARED_BYTES)
-    return over(code, new Uint8Array(new Uint8Array(bytes.buffer, bytes.byteOffset + offset, length)).buffer, length)
+  if (length >= UNCLEARED_BYTES) return over(code, copyOfBytes(bytes.subarray(offset, offset + length)), length)
   if (code === FLOAT64 && doubles !== undefined && ((offset | length) & 7) === 0)
     return doubles.slice(offset / 8, (offset + length) / 8)
   return copied(code, bytes, offset, length)
@@ -148,7 +148,7 @@ export function allocate(code: number, bytes: number): { value: RawValue | undef
   let buffer: ArrayBuffer
   try {
     // Every byte of it will be written before anybody sees it.
-    buffer = bytes <= SMALL_BYTES ? new ArrayBuffer(bytes) : Buffer.allocUnsafeSlow(bytes).buffer
+    buffer = bytes <= SMALL_BYTES ? new ArrayBuffer(bytes) : newBytes(bytes).buffer
   } catch (cause) {
     throw new MpiError('ERR_PROTOCOL', `no memory for a message of ${bytes} bytes`, { cause })
   }

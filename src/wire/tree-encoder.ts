@@ -6,6 +6,7 @@
  * `graph.ts`.
  */
 import { types } from 'node:util'
+import { newBytes } from './new-memory.ts'
 import { PART_BYTES } from './parts.ts'
 import { checkBytes, rawCodeOf } from './payload.ts'
 import {
@@ -341,7 +342,7 @@ export class TreeEncoder {
   }
 
   #move(length: number): void {
-    const bytes = Buffer.allocUnsafeSlow(length)
+    const bytes = newBytes(length)
     this.#bytes.copy(bytes, 0, 0, 8 * this.#at)
     this.#use(bytes)
   }

@@ -1,5 +1,11 @@
+import { existsSync, readFileSync } from 'node:fs'
 import { expect } from 'chai'
-import { HugePages } from '../../../src/transport/native.ts'
+import koffi from 'koffi'
+import { allocateLike, copyOf } from '../../../src/collectives/array.ts'
+import { pack, part } from '../../../src/comm/packing.ts'
+import { SendBuffer } from '../../../src/p2p/outgoing.ts'
+import { HugePages, loadNative } from '../../../src/transport/native.ts'
+import { Codec } from '../../../src/wire/codec.ts'
 
 const MIB = 1024 * 1024
 const WISH = 14
@@ -35,4 +41,31 @@ describe('huge pages', () => {
     pages.copied(new Float64Array((10 * MIB) / 8), 0)
     expect(calls.at(-1)?.[2]).to.equal(WISH)
   })
+})
+
+describe('a large array that zmpi makes', () => {
+  // glibc gives each array of this length a mapping of its own.
+  const model = new Uint8Array(40 * MIB)
+  const systemHasAny = existsSync('/sys/kernel/mm/transparent_hugepage')
+  before(() => void loadNative())
+
+  function asksForHugePages(array: ArrayBufferView): boolean {
+    const middle = Number(koffi.address(array)) + array.byteLength / 2
+    const mappings = readFileSync('/proc/self/smaps', 'utf8').matchAll(/^(\w+)-(\w+) [^]*?^VmFlags:(.*)$/gm)
+    const [, , , flags = ''] = [...mappings].find(([, , end = '']) => middle < Number.parseInt(end, 16)) ?? []
+    return flags.includes(' hg')
+  }
+
+  for (const [purpose, make] of Object.entries<() => ArrayBufferView>({
+    'a result': () => allocateLike(model, model.length),
+    'an operand': () => copyOf(model),
+    'a copy of a value': () => new Codec().copy(model),
+    'an array in an object': () => new Codec().copy({ model }).model,
+    'an encoded object': () => new Codec().encode({ model }).body,
+    'the elements of a part': () => pack(part(model, { shape: [model.length] })),
+    'a message that waits': () => new SendBuffer(0).copy(model),
+  }))
+    it(`asks for huge pages as ${purpose}`, () => {
+      expect(asksForHugePages(make())).to.equal(systemHasAny)
+    })
 })
