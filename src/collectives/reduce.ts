@@ -360,7 +360,8 @@ export function exclusiveScan<T>(channel: Channel, value: T, op: Op<T>): Promise
 function runScan<T>(channel: Channel, value: T, op: Op<T>, operation: string): Promise<T> {
   checkOp(op)
   const own = copyValue(channel, operandOf(op, value))
-  return scanRecursiveDoubling(channel, own, combineBy(channel, op)).then((result) =>
+  const combine = combineInPlace(op, own) ?? combineBy(channel, op)
+  return scanRecursiveDoubling(channel, own, combine).then((result) =>
     settle(channel, result, !isBuiltIn(op), operation),
   ) as Promise<T>
 }
@@ -384,9 +385,9 @@ async function passOn<T>(channel: Channel, result: Promise<T>): Promise<T | unde
  */
 export async function scanRecursiveDoubling(channel: Channel, value: unknown, combine: Combine): Promise<unknown> {
   const { rank, size } = channel
-  /** The fold of the ranks up to this one, and that of its run. An operator may change its operands. */
+  /** The fold of the ranks up to this one, and that of its run. An operator may change its operands. Of two ranks, each needs only one. */
   let prefix = value
-  let whole = copyValue(channel, value)
+  let whole = size > 2 ? copyValue(channel, value) : value
   for (let span = 1; span < size; span *= 2) {
     const partner = rank ^ span
     if (partner >= size) continue
@@ -423,6 +424,17 @@ function combineBy<T>({ rank }: Channel, op: Op<T>): Combine {
     } catch (error) {
       return failureOf(rank, describeOp(op), error)
     }
+  }
+}
+
+/** Combines arrays like this value into the higher operand; undefined if the operator has no kernel for them. */
+function combineInPlace(op: AnyOp, like: unknown): Combine | undefined {
+  const kernel = isTypedArray(like) ? kernelFor(op, like) : undefined
+  if (kernel === undefined) return undefined
+  const fold = vectorKernel(kernel, like as TypedArray)
+  return (lower, higher) => {
+    fold(lower as TypedArray, higher as TypedArray, higher as TypedArray)
+    return higher
   }
 }
 
