@@ -2,6 +2,7 @@
  * The errors of the library. A wrong argument throws a `RangeError` or `TypeError` before anything is sent. Everything else is an
  * `MpiError`; docs/mpi.md says what each code means.
  */
+import type { Writable } from 'node:stream'
 
 export type MpiErrorCode =
   | 'ERR_TRUNCATE'
@@ -121,17 +122,29 @@ export function readOr<T>(otherwise: T, read: () => T): T {
 
 const ignore = (): void => {}
 
-/** Writes to a stream of the program. If that fails, only `done` gets the error. Even `console.error` would end the process. */
-export function tryWrite(
-  stream: NodeJS.WritableStream,
-  text: string | Uint8Array,
-  done: (error?: Error) => void = ignore,
-): void {
-  stream.write(text, (error) => {
+/** Milliseconds between two looks at a stream that is full. */
+const FULL_STREAM = 5
+
+/**
+ * Writes to a stream of the program. If that fails, only `done` gets the error. Even `console.error` would end the process.
+ *
+ * Loggers and tests replace `write` by functions that never call back. Then `done` is called as soon as the stream has room.
+ */
+export function tryWrite(stream: Writable, text: string | Uint8Array, done: (error?: Error) => void = ignore): void {
+  let isDone = false
+  const end = (error?: Error | null): void => {
     // The stream emits the error next.
     if (error && !stream.listeners('error').includes(ignore)) stream.once('error', ignore)
+    if (isDone) return
+    isDone = true
     done(error ?? undefined)
-  })
+  }
+  const look = (): void => {
+    if (isDone || stream.writableLength <= stream.writableHighWaterMark) end()
+    else setTimeout(look, FULL_STREAM)
+  }
+  stream.write(text, end)
+  if (Object.hasOwn(stream, 'write')) setImmediate(look)
 }
 
 /** True for the error of an operation that its timeout or its signal has ended. */

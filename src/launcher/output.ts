@@ -394,7 +394,7 @@ export class Sink {
     if (this.#writing || this.#queue.length === 0) return
     const bytes = Buffer.concat(this.#queue.splice(0))
     this.#writing = true
-    const done = (error?: Error | null) => {
+    const done = (error?: Error) => {
       if (error) this.#break(error)
       // Of a broken stream, another error may follow.
       if (!this.#broken) this.#stream.off('error', this.#break)
@@ -405,7 +405,7 @@ export class Sink {
     }
     if (this.#broken) return queueMicrotask(done)
     this.#stream.on('error', this.#break)
-    this.#stream.write(bytes, done)
+    tryWrite(this.#stream, bytes, done)
   }
 
   readonly #break = (error: NodeJS.ErrnoException): void => {

@@ -257,6 +257,9 @@ describe('a pool that a program starts', function () {
   it('keeps stdout and stderr apart if the program writes them to logs of its own @more', () =>
     inShell('"$@" 2>&1', 'own-streams.js', ''))
 
+  it('goes on, as a job does, if the program has replaced write by a function that never calls back @more', () =>
+    inShell('exec timeout 120 "$@"', 'replaced-write.js', ''))
+
   for (const target of ['2>&1 | true', '> /dev/null 2> /dev/full'])
     it(`goes on if its output breaks: ${target} @more`, () => inShell(`"$@" ${target}`, 'logs.js', ''))
 

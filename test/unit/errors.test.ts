@@ -1,6 +1,8 @@
+import { PassThrough } from 'node:stream'
+import { setImmediate as nextTurn } from 'node:timers/promises'
 import { inspect } from 'node:util'
 import { expect } from 'chai'
-import { isMpiError, MpiError } from '../../src/errors.ts'
+import { isMpiError, MpiError, tryWrite } from '../../src/errors.ts'
 
 describe('MpiError', () => {
   it('tells its code and facts', () => {
@@ -43,5 +45,24 @@ describe('MpiError', () => {
     const own = new OwnError('ERR_ABORTED', 'own')
     expect([own instanceof OwnError, own instanceof MpiError]).to.deep.equal([true, true])
     expect(new MpiError('ERR_ABORTED', 'other') instanceof OwnError).to.equal(false)
+  })
+})
+
+describe('tryWrite', () => {
+  it('waits for a full stream also if a replaced write drops the callback, and calls back once', async () => {
+    const stream = new PassThrough({ highWaterMark: 10 })
+    const write = stream.write.bind(stream)
+    stream.write = (text: string): boolean => write(text)
+    let calls = 0
+    const written = new Promise<void>((resolve) => tryWrite(stream, 'x'.repeat(100), () => resolve(void calls++)))
+    await nextTurn()
+    expect(calls).to.equal(0)
+    stream.resume()
+    await written
+
+    stream.write = write
+    tryWrite(stream, 'x', () => void calls++)
+    await nextTurn()
+    expect(calls).to.equal(2)
   })
 })
