@@ -335,7 +335,12 @@ export class ControlChannel {
         decoder.push(text)
       } catch (error) {
         socket.destroy()
-        onMessage({ type: 'broken', reason: `its control channel carries junk: ${(error as Error).message}` })
+        const { code, message } = error as NodeJS.ErrnoException
+        const reason =
+          code === 'EMFILE'
+            ? 'the process that has started it has no free descriptor to read its value with (ulimit -n)'
+            : `its control channel carries junk: ${message}`
+        onMessage({ type: 'broken', reason })
       }
     })
     // A killed rank may reset the connection, which closes it too.

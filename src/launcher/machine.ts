@@ -11,7 +11,7 @@ import { mergeHosts, type HostEntry } from './hosts.ts'
 import type { Host, Placement } from './mapping.ts'
 import { UsageError } from './option-table.ts'
 import { readText } from './processes.ts'
-import { outputNow } from './spawn.ts'
+import { NO_DESCRIPTOR, outputNow } from './spawn.ts'
 
 export interface Machine {
   readonly name: string
@@ -43,9 +43,7 @@ function ownAddresses(): string[] | undefined {
     return Object.values(networkInterfaces()).flatMap((list) => (list ?? []).map(({ address }) => address))
   } catch (error) {
     if (Math.abs((error as NodeJS.ErrnoException).errno ?? 0) !== constants.errno.EMFILE) return undefined
-    throw new UsageError(
-      'this process has no free descriptor to start ranks with: close files or sockets, or raise the limit (ulimit -n)',
-    )
+    throw new UsageError(NO_DESCRIPTOR)
   }
 }
 

@@ -3,9 +3,10 @@
  * No other module of the launcher uses `node:child_process`.
  */
 import { execFile, execFileSync, spawn } from 'node:child_process'
-import type { ChildProcess, ChildProcessWithoutNullStreams } from 'node:child_process'
+import type { ChildProcess, ChildProcessWithoutNullStreams, SpawnOptions } from 'node:child_process'
 import { closeSync, constants, openSync, readdirSync, rmSync } from 'node:fs'
 import { Socket } from 'node:net'
+import { devNull } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
@@ -63,7 +64,7 @@ export function spawnRank(start: ProcessStart): StartedRank | Error {
   const stderr = isJoined ? stdout : createPipe('writes', directory)
   try {
     const { file, words, options } = spawnCall(start.command, !leads)
-    const child = spawn(file, words, {
+    const child = startProcess(file, words, {
       ...options,
       cwd: start.workingDirectory,
       env: {
@@ -92,6 +93,43 @@ export function spawnRank(start: ProcessStart): StartedRank | Error {
   } finally {
     for (const end of new Set([stdin?.readEnd, stdout?.writeEnd, stderr?.writeEnd]))
       if (end !== undefined) closeSync(end)
+  }
+}
+
+/** Descriptors that Node needs while it starts a process, besides two for each pipe. */
+const FOR_START = 3
+
+/**
+ * Like `spawn`, but throws if too few descriptors are free, as in a server under overload. Node would return a process without streams,
+ * emit the error later, and never close the pipes that it has made so far.
+ */
+function startProcess(
+  file: string,
+  words: readonly string[],
+  options: SpawnOptions & { stdio: unknown[] },
+): ChildProcess {
+  const pipes = options.stdio.filter((stream) => stream === 'pipe').length
+  if (canOpen(2 * pipes + FOR_START)) {
+    const child = spawn(file, words, options)
+    if (child.stdio !== undefined) return child
+    // Another thread has taken the descriptors meanwhile.
+    child.on('error', () => {})
+  }
+  throw Object.assign(new Error(NO_DESCRIPTOR), { code: 'EMFILE' })
+}
+
+export const NO_DESCRIPTOR =
+  'this process has no free descriptor to start ranks with: close files or sockets, or raise the limit (ulimit -n)'
+
+function canOpen(count: number): boolean {
+  const opened: number[] = []
+  try {
+    while (opened.length < count) opened.push(openSync(devNull, 'r'))
+    return true
+  } catch (error) {
+    return (error as NodeJS.ErrnoException).code !== 'EMFILE'
+  } finally {
+    for (const descriptor of opened) closeSync(descriptor)
   }
 }
 
@@ -190,7 +228,7 @@ export function trimCodeCache(environment: NodeJS.ProcessEnv): void {
 
 /** Starts a shell script in a session of its own, where no signal of a terminal reaches it. It reads stdin. */
 export function spawnShell(script: string, words: readonly string[]): ChildProcess {
-  const child = spawn('/bin/sh', ['-c', script, 'zmpi-reaper', ...words], {
+  const child = startProcess('/bin/sh', ['-c', script, 'zmpi-reaper', ...words], {
     cwd: '/',
     // If this process is itself part of a rank, that rank's job must not kill the shell.
     env: { ...process.env, ZMPI_JOB_DIR: undefined, NODE_OPTIONS: undefined, NODE_V8_COVERAGE: undefined },
@@ -206,7 +244,8 @@ export function spawnStarter(
   [file = '', ...words]: readonly string[],
   environment: NodeJS.ProcessEnv = process.env,
 ): ChildProcessWithoutNullStreams {
-  return spawn(file, words, { env: environment, detached: true, stdio: ['pipe', 'pipe', 'pipe'] })
+  const child = startProcess(file, words, { env: environment, detached: true, stdio: ['pipe', 'pipe', 'pipe'] })
+  return child as ChildProcessWithoutNullStreams
 }
 
 /** Returns the output of a command. Rejects if it cannot be run, fails, or takes longer than `seconds`. */

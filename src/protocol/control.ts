@@ -249,7 +249,8 @@ export class LineDecoder<T> {
         const { text, path = '' } = enclosure
         const pieces = text === undefined ? readPieces(path) : [Buffer.from(text, 'base64')]
         Object.assign(enclosure, { pieces, text: undefined, path: undefined })
-      } catch {
+      } catch (error) {
+        if ((error as NodeJS.ErrnoException).code === 'EMFILE') throw error
         // The rank has died, and its request with it.
         return
       }

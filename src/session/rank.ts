@@ -8,6 +8,7 @@ import { CHANGES } from '../p2p/operation.ts'
 import { describeThrown, onUncaught } from '../tasks/thrown.ts'
 import { unpackItem, type Item } from '../tasks/values.ts'
 import { createFile } from '../transport/shared-memory/memory-file.ts'
+import { preloadMessagePack } from '../wire/codec.ts'
 import { packNamed, type CallBody, type NextCall, type RankRequest } from './calls.ts'
 import { explainName, makeFunction, placeOfRun, prepareCompiler, type FunctionText } from './text.ts'
 
@@ -83,6 +84,7 @@ async function outcomeOf({ work, values }: CallBody): Promise<Item> {
   }
 }
 
+preloadMessagePack()
 onUncaught(rank, (reply) => session.tell({ type: 'uncaught', reply } satisfies RankRequest))
 // A function may have left operations that nobody awaits.
 process.on('unhandledRejection', (error) => {

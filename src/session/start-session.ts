@@ -6,6 +6,7 @@ import { fileURLToPath } from 'node:url'
 import { MpiError } from '../errors.ts'
 import type { LaunchSettings } from '../launcher/index.ts'
 import { ownFile } from '../package.ts'
+import { preloadMessagePack } from '../wire/codec.ts'
 import { SessionCalls, type RankRequest } from './calls.ts'
 
 /** All that `zmpi` exports, and an object that the rank keeps from one call to the next. */
@@ -43,6 +44,7 @@ export async function startSession(settings: SessionSettings = {}): Promise<Sess
   const { environment = {} } = settings
   const given = { ...settings, environment: typeof environment === 'object' ? { ...environment } : environment }
   const { launchServers } = await import('../launcher/index.ts')
+  preloadMessagePack()
   const calls = new SessionCalls()
   const closing = new AbortController()
   const own = { program: fileURLToPath(ownFile(import.meta.url, '../session/rank.js')), arguments: [] }

@@ -10,6 +10,7 @@ import { relative } from 'node:path'
 import { session } from '../bootstrap/world.ts'
 import { allowFailure, ANY_SOURCE, finalize, MpiError, PROC_NULL, world, type Communicator } from '../index.ts'
 import { quoteForShell } from '../text.ts'
+import { preloadMessagePack } from '../wire/codec.ts'
 import { Dealer } from './dealer.ts'
 import { checkSettings, createRemotes, POOL_OPTIONS, type PoolOptions, type Remotes } from './remotes.ts'
 import { perform, type Tasks } from './server.ts'
@@ -66,6 +67,7 @@ export async function pool(
     if (error instanceof MpiError) error.message = error.message.replace('duplicate(', 'pool(')
     throw error
   })
+  preloadMessagePack()
   if (ranks.rank !== 0) {
     allowFailure()
     refusal = `a task cannot start a pool: its rank serves the pool of ${names}; call the function itself, which runs here`

@@ -13,6 +13,7 @@ import { watchModule } from '../node-internals.ts'
 import { ownFile, version } from '../package.ts'
 import { ranksText } from '../text.ts'
 import type { FileOffer } from '../transport/shared-memory/memory-file.ts'
+import { preloadMessagePack } from '../wire/codec.ts'
 import { CallQueue } from './call-queue.ts'
 import { Dealer } from './dealer.ts'
 import { socketPath, type PoolRequest } from './pool-connection.ts'
@@ -76,6 +77,7 @@ export async function startPool<M>(module: URL | string, settings: PoolSettings 
   // The program may change its settings after the call.
   const job = jobSettings(file, withoutTimeout(launching))
   const { planPool } = await import('../launcher/index.ts')
+  preloadMessagePack()
   const plan = planPool(job)
   const pool = new RankPool(file, plan, { concurrency, tasksPerRank, memoryPerRank }, job.output === 'capture')
   const names = await pool.start()

@@ -4,11 +4,13 @@ import { createRequire } from 'node:module'
 import { connect } from 'node:net'
 import { fileURLToPath } from 'node:url'
 import { session } from '../bootstrap/world.ts'
+import { readOr } from '../errors.ts'
 import { nextTurn } from '../globals.ts'
 import { allowFailure, MpiError, version, world } from '../index.ts'
 import { LARGE, type Enclosure } from '../protocol/control.ts'
 import { loadNative } from '../transport/native.ts'
 import { closeFile, createFile } from '../transport/shared-memory/memory-file.ts'
+import { preloadMessagePack } from '../wire/codec.ts'
 import { keepPlace, returnPermits, takeCall } from './call-queue.ts'
 import { Topic, PoolConnection, socketPath, writeTo } from './pool-connection.ts'
 import type { Exchange, PoolRequest, WriteBytes } from './pool-connection.ts'
@@ -38,6 +40,7 @@ delete process.env['ZMPI_POOL']
 delete process.env['ZMPI_REPLACES']
 // If this rank fails, the others go on.
 allowFailure()
+preloadMessagePack()
 onUncaught(rank, (reply) => session.tell({ kind: 'uncaught', reply } satisfies PoolRequest))
 
 const native = loadNative()
@@ -52,7 +55,9 @@ function megabytes(): number {
   if (all <= memoryPerRank || process.platform !== 'linux') return all
   return all - Number(/^RssShmem:\s+(\d+)/m.exec(readFileSync('/proc/self/status', 'latin1'))?.[1] ?? 0) / 1024
 }
-const isFull = (): boolean => begun >= tasksPerRank || (memoryPerRank < Infinity && megabytes() > memoryPerRank)
+/** A rank without a free descriptor cannot measure its memory. It is replaced, too. */
+const isFull = (): boolean =>
+  begun >= tasksPerRank || (memoryPerRank < Infinity && readOr(Infinity, megabytes) > memoryPerRank)
 
 /** The pieces that run, and whether their other items are needed. */
 const needed = new Map<number, boolean>()

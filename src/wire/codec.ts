@@ -5,9 +5,10 @@
  * A value arrives equal to what was sent or `encode` throws, before anything is sent. Each message can be decoded by
  * itself, in any order. Bytes of any origin decode to plain data or to an `ERR_PROTOCOL`.
  */
+import { closeSync, openSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import type { Packr, Unpackr } from 'msgpackr'
-import { MpiError } from '../errors.ts'
+import { MpiError, readOr } from '../errors.ts'
 import { isInt32, unboxed } from '../unboxed.ts'
 import { bodyOf, memoryOf, type Body, type Memory } from './body.ts'
 import type * as Graph from './graph.ts'
@@ -57,11 +58,28 @@ interface MessagePack {
   readonly graph: typeof Graph
 }
 
-/** Opens the build of the package that loads no native code, which takes milliseconds. Ranks that exchange only trees never call this. */
-function openMessagePack(): MessagePack {
+let modules: { readonly library: typeof import('msgpackr'); readonly graph: typeof Graph } | undefined
+
+/** Loads the build of the package that has no native code, which takes milliseconds. Ranks that exchange only trees never call this. */
+function loadMessagePack(): NonNullable<typeof modules> {
+  if (modules !== undefined) return modules
+  // Without a free descriptor, Node would say that the package is missing, and remember that.
+  closeSync(openSync(new URL(import.meta.url), 'r'))
   const require = createRequire(import.meta.url)
   const library = require('msgpackr/index-no-eval') as typeof import('msgpackr')
-  const graph = require('../wire/graph.js') as typeof Graph
+  return (modules = { library, graph: require('../wire/graph.js') as typeof Graph })
+}
+
+/**
+ * Pools and sessions call this at their start. Their errors travel as graphs, and by the first one the descriptors may be used up, or the
+ * files of zmpi be gone. If it fails, the first graph tries again.
+ */
+export function preloadMessagePack(): void {
+  readOr(undefined, loadMessagePack)
+}
+
+function openMessagePack(): MessagePack {
+  const { library, graph } = loadMessagePack()
   return { packer: new library.Packr(OPTIONS), reader: new library.Unpackr(OPTIONS), graph }
 }
 

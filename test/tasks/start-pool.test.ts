@@ -8,7 +8,7 @@ import { setTimeout as pause } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
 import { expect } from 'chai'
-import { program as launched } from '../support/zmpirun.ts'
+import { program as launched, zmpirun } from '../support/zmpirun.ts'
 
 const program = (name: string): string => fileURLToPath(new URL(`programs/${name}`, import.meta.url))
 
@@ -179,9 +179,26 @@ describe('a pool that a program starts', function () {
     return promisify(execFile)('bash', words, { env, maxBuffer: 2 ** 25 })
   }
 
-  it('says so if the program has no free descriptor @more', async () => {
-    const { stdout } = await inShell('ulimit -n 256; "$@"', 'serving.js', 'says so if the program has no free')
-    expect(stdout).to.equal('done\n')
+  for (const check of [
+    'refuses to start',
+    'replaces a rank later',
+    'replaces a rank of another host later',
+    'passes the first error of a task on',
+    'passes the error of a task on that has leaked',
+    'replaces a rank that cannot measure its memory',
+    'passes errors of a session on',
+    'names the cause if a large result of a session cannot be read',
+    'names the cause if a message cannot be encoded, and encodes it later',
+  ])
+    it(`without a free descriptor, ${check} @more`, async () => {
+      const { stdout } = await inShell('ulimit -n 256; exec timeout 120 "$@"', 'no-descriptors.js', check)
+      expect(stdout).to.equal('done\n')
+    })
+
+  it('without a free descriptor, passes the error on in the pool of a job @more', async () => {
+    const words = ['-n', '2', program('no-descriptors.js'), 'passes the error on in the pool of a job']
+    const { code, stdout, stderr } = await zmpirun(words, { within: ['sh', '-c', 'ulimit -n 256; exec "$@"', 'sh'] })
+    expect([code, stdout], stderr).to.deep.equal([0, '[0] done\n'])
   })
 
   it('replaces a rank that SIGKILL does not end, says so, and closes @more', async () => {

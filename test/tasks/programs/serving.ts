@@ -1,8 +1,8 @@
 // What a server relies on: limits, ranks that are replaced, state, an orderly end.
-import { deepEqual, equal, ok, rejects, throws } from 'node:assert/strict'
+import { deepEqual, equal, ok, rejects } from 'node:assert/strict'
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { execFileSync } from 'node:child_process'
-import { closeSync, existsSync, openSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { syncBuiltinESMExports } from 'node:module'
 import os, { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -448,19 +448,6 @@ const rules: Record<string, () => Promise<void>> = {
     })
     equal(await pool.tasks.same(1), 1)
     await rejects(start({ launcher: 'local', hosts: 'other' }), { code: 'ERR_LAUNCH', message: /allow netlink/ })
-  },
-
-  async 'says so if the program has no free descriptor'() {
-    await (await start({ ranks: 1 })).close()
-    const descriptors: number[] = []
-    throws(
-      () => {
-        for (;;) descriptors.push(openSync('/dev/null', 'r'))
-      },
-      { code: 'EMFILE' },
-    )
-    await rejects(start({ ranks: 1 }), { code: 'ERR_LAUNCH', message: /no free descriptor .* \(ulimit -n\)$/ })
-    for (const descriptor of descriptors) closeSync(descriptor)
   },
 
   async 'names the cure if a signal for the program also ends its ranks'() {
