@@ -338,7 +338,7 @@ export class ControlChannel {
         const { code, message } = error as NodeJS.ErrnoException
         const reason =
           code === 'EMFILE'
-            ? 'the process that has started it has no free descriptor to read its value with (ulimit -n)'
+            ? 'the process that has started it has no free descriptor to read its value with: raise the limit (ulimit -n)'
             : `its control channel carries junk: ${message}`
         onMessage({ type: 'broken', reason })
       }

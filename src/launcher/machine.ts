@@ -6,12 +6,13 @@
 import { readdirSync } from 'node:fs'
 import { availableParallelism, constants, hostname, networkInterfaces, userInfo } from 'node:os'
 import { join } from 'node:path'
+import { noDescriptorError } from '../descriptors.ts'
 import { readOr } from '../errors.ts'
 import { mergeHosts, type HostEntry } from './hosts.ts'
 import type { Host, Placement } from './mapping.ts'
 import { UsageError } from './option-table.ts'
 import { readText } from './processes.ts'
-import { NO_DESCRIPTOR, outputNow } from './spawn.ts'
+import { outputNow } from './spawn.ts'
 
 export interface Machine {
   readonly name: string
@@ -43,7 +44,7 @@ function ownAddresses(): string[] | undefined {
     return Object.values(networkInterfaces()).flatMap((list) => (list ?? []).map(({ address }) => address))
   } catch (error) {
     if (Math.abs((error as NodeJS.ErrnoException).errno ?? 0) !== constants.errno.EMFILE) return undefined
-    throw new UsageError(NO_DESCRIPTOR)
+    throw new UsageError(noDescriptorError('to start ranks with').message)
   }
 }
 

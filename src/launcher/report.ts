@@ -163,12 +163,7 @@ function explain(
         'let all ranks call the same collectives in the same order, with the same root and operator',
       ]
     case 'broken':
-      return [
-        `reports that communication is broken: ${failure.reason}`,
-        /^connection to rank \d+ on /.test(failure.reason)
-          ? `open the firewall between these hosts, or name another network that they share (${speaker === 'zmpi' ? 'ZMPI_INTERFACE' : '--interface'})`
-          : REPORT_IT,
-      ]
+      return [`reports that communication is broken: ${failure.reason}`, afterBreak(failure.reason, speaker)]
     case 'unsent':
       return [`called process.exit with ${counted(failure.messages, 'message')} not yet sent`, AWAIT_SENDS]
     case 'lost':
@@ -222,7 +217,19 @@ function explain(
 }
 
 const REPORT_IT = 'run it again with --verbose; if it stays, report it with this text'
+const NO_DESCRIPTOR = /EMFILE|Too many open file/
+const FREE_DESCRIPTORS = 'close files or sockets, or raise the limit (ulimit -n)'
 const AWAIT_SENDS = 'await the sends, or finalize(), before process.exit; or let the script end by itself'
+
+function afterBreak(reason: string, speaker: Speaker | undefined): string {
+  // Such a reason names its remedy.
+  if (reason.includes('(ulimit -n)')) return ''
+  if (NO_DESCRIPTOR.test(reason)) return FREE_DESCRIPTORS
+  const option = speaker === 'zmpi' ? 'ZMPI_INTERFACE' : '--interface'
+  return /^connection to rank \d+ on /.test(reason)
+    ? `open the firewall between these hosts, or name another network that they share (${option})`
+    : REPORT_IT
+}
 
 function afterStart(code: string | undefined, command: string): string {
   if (code === 'ENOENT' && NODE_COMMAND.test(command))
@@ -262,7 +269,7 @@ const HOST_REMEDIES: Readonly<Record<string, RegExp>> = {
   'name a network that every host has, such as --interface 10.0.0.0/8': /no --interface/,
   'choose the network of the hosts by --interface, or run zmpirun on a machine that they reach, such as the login node':
     /zmpirun does not answer|lost zmpirun at/,
-  '': /: install /,
+  '': /: install |\(ulimit -n\)/,
 }
 
 function afterHost({ host = '', isLost, login = [], reason = '', words = [] }: Partial<HostFailure> = {}): string {
@@ -463,6 +470,7 @@ const REMEDIES: Readonly<
   'in an ES module, write import.meta.$1name': /ReferenceError: __(dir|file)name is not defined/,
   'a relative path starts from the directory in which zmpirun was called, or from that of --wdir':
     /ENOENT: no such file or directory, \w+ '[^'/]/,
+  [FREE_DESCRIPTORS]: NO_DESCRIPTOR,
   'write await before the call that makes this value': /is an instance of Promise: a message carries/,
   'leave it out: all ranks run this program, so each has its functions': / is a function: a message carries/,
   'send its data as a plain object, as in { ...value }': / is an instance of \w+: a message carries/,

@@ -6,10 +6,10 @@ import { execFile, execFileSync, spawn } from 'node:child_process'
 import type { ChildProcess, ChildProcessWithoutNullStreams, SpawnOptions } from 'node:child_process'
 import { closeSync, constants, openSync, readdirSync, rmSync } from 'node:fs'
 import { Socket } from 'node:net'
-import { devNull } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
+import { checkDescriptors, noDescriptorError } from '../descriptors.ts'
 import { readOr } from '../errors.ts'
 import { cacheDirectory, makeDirectory } from '../directories.ts'
 import { ownFile } from '../package.ts'
@@ -109,28 +109,12 @@ function startProcess(
   options: SpawnOptions & { stdio: unknown[] },
 ): ChildProcess {
   const pipes = options.stdio.filter((stream) => stream === 'pipe').length
-  if (canOpen(2 * pipes + FOR_START)) {
-    const child = spawn(file, words, options)
-    if (child.stdio !== undefined) return child
-    // Another thread has taken the descriptors meanwhile.
-    child.on('error', () => {})
-  }
-  throw Object.assign(new Error(NO_DESCRIPTOR), { code: 'EMFILE' })
-}
-
-export const NO_DESCRIPTOR =
-  'this process has no free descriptor to start ranks with: close files or sockets, or raise the limit (ulimit -n)'
-
-function canOpen(count: number): boolean {
-  const opened: number[] = []
-  try {
-    while (opened.length < count) opened.push(openSync(devNull, 'r'))
-    return true
-  } catch (error) {
-    return (error as NodeJS.ErrnoException).code !== 'EMFILE'
-  } finally {
-    for (const descriptor of opened) closeSync(descriptor)
-  }
+  checkDescriptors(2 * pipes + FOR_START, 'to start ranks with')
+  const child = spawn(file, words, options)
+  if (child.stdio !== undefined) return child
+  // Another thread has taken the descriptors meanwhile.
+  child.on('error', () => {})
+  throw noDescriptorError('to start ranks with')
 }
 
 interface Pipe {

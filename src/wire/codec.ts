@@ -5,9 +5,9 @@
  * A value arrives equal to what was sent or `encode` throws, before anything is sent. Each message can be decoded by
  * itself, in any order. Bytes of any origin decode to plain data or to an `ERR_PROTOCOL`.
  */
-import { closeSync, openSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import type { Packr, Unpackr } from 'msgpackr'
+import { checkDescriptors } from '../descriptors.ts'
 import { MpiError, readOr } from '../errors.ts'
 import { isInt32, unboxed } from '../unboxed.ts'
 import { bodyOf, memoryOf, type Body, type Memory } from './body.ts'
@@ -64,7 +64,7 @@ let modules: { readonly library: typeof import('msgpackr'); readonly graph: type
 function loadMessagePack(): NonNullable<typeof modules> {
   if (modules !== undefined) return modules
   // Without a free descriptor, Node would say that the package is missing, and remember that.
-  closeSync(openSync(new URL(import.meta.url), 'r'))
+  checkDescriptors(1, 'to load MessagePack with')
   const require = createRequire(import.meta.url)
   const library = require('msgpackr/index-no-eval') as typeof import('msgpackr')
   return (modules = { library, graph: require('../wire/graph.js') as typeof Graph })

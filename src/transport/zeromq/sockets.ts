@@ -13,6 +13,7 @@ import { randomUUID } from 'node:crypto'
 import { existsSync, readFileSync, readdirSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import type * as Zeromq from 'zeromq'
+import { checkDescriptors } from '../../descriptors.ts'
 import { valueOf } from '../../node-internals.ts'
 import type { Keys, Protection } from './keys.ts'
 
@@ -53,8 +54,15 @@ export function createKeys(): Keys {
 
 export type Frames = readonly Buffer[]
 
+/**
+ * Descriptors for ZeroMQ's threads with the first socket, and for a connection in both directions. Without the first ones, ZeroMQ aborts
+ * the process. Without the others, it keeps the messages and says nothing.
+ */
+const [FOR_THREADS, FOR_CONNECTION] = [10, 3]
+
 /** Must be called before the first socket. */
 export function prepareSockets(size: number): void {
+  checkDescriptors(FOR_THREADS, 'for ZeroMQ')
   context.blocky = false
   context.maxSockets = Math.max(1023, 4 * size + 64)
 }
@@ -201,6 +209,7 @@ export class Outlet extends Dealer {
     largestFrame?: number,
     prepare?: (own: Zeromq.Dealer) => void,
   ) {
+    checkDescriptors(FOR_CONNECTION, 'for a connection')
     super({ ...commonOptions(largestFrame, lease), ...clientOptions(keys), routingId: name, reconnectInterval: -1 })
     if (capability.draft === true) this.setInt32Option(RECONNECT_STOP, STOP_WHEN_REFUSED)
     if (address.includes('[')) this.ipv6 = true
