@@ -52,3 +52,17 @@ export const NativePromise = (async () => {})().constructor as PromiseConstructo
 export function isPromise(value: unknown): value is Promise<unknown> {
   return value instanceof NativePromise || value instanceof Promise
 }
+
+let randomState: bigint | undefined
+
+/**
+ * Like `Math.random`, for names and ports, but not for secrets. A program may replace that by a sequence with a seed. Then two jobs would
+ * choose the same name, and zmpi would take numbers out of the sequence. `node:crypto` takes 4 ms to load, so this is SplitMix64.
+ */
+export function ownRandom(): number {
+  randomState ??= (BigInt(process.pid) << 42n) ^ BigInt(Math.round(1000 * (performance.timeOrigin + performance.now())))
+  randomState = BigInt.asUintN(64, randomState + 0x9e3779b97f4a7c15n)
+  let bits = BigInt.asUintN(64, (randomState ^ (randomState >> 30n)) * 0xbf58476d1ce4e5b9n)
+  bits = BigInt.asUintN(64, (bits ^ (bits >> 27n)) * 0x94d049bb133111ebn)
+  return Number((bits ^ (bits >> 31n)) >> 11n) / 2 ** 53
+}

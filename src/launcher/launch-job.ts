@@ -9,6 +9,7 @@ import type { Readable } from 'node:stream'
 import { isatty } from 'node:tty'
 import type { Network } from '../protocol/control.ts'
 import { MpiError, readOr } from '../errors.ts'
+import { ownRandom } from '../globals.ts'
 import { createLogger } from '../logger.ts'
 import { isWindows, writeNetwork } from '../protocol/windows.ts'
 import { createSegment } from '../transport/shared-memory/segment.ts'
@@ -94,7 +95,7 @@ async function runJob(request: LaunchRequest, runs: JobRuns, listen: Listen): Pr
   const { inheritor, input } = chooseInput(request)
   listen(() => job)
   const { directory, reaper } = createJobDirectory()
-  const number = 1 + Math.floor(Math.random() * (2 ** 31 - 1))
+  const number = 1 + Math.floor(ownRandom() * (2 ** 31 - 1))
   const segment = here > 1 && options.transport !== 'zmq' ? createSegment(here, number) : 'not wanted'
   try {
     if (typeof segment === 'string' && here > 1 && options.transport === 'shm')

@@ -11,6 +11,7 @@ import { tmpdir } from 'node:os'
 import { resolve } from 'node:path'
 import type { ChildProcess } from 'node:child_process'
 import { MpiError, readOr } from '../errors.ts'
+import { ownRandom } from '../globals.ts'
 import { createWindowsDirectory, isWindows } from '../protocol/windows.ts'
 import { sendSignal, processStatusOf } from './processes.ts'
 import { spawnShell } from './spawn.ts'
@@ -172,7 +173,7 @@ export function createJobDirectory(places: readonly string[] = temporaryPlaces(p
 }
 
 function randomLetters(): string {
-  return Math.random().toString(36).slice(2).padEnd(RANDOM_LETTERS, '0').slice(0, RANDOM_LETTERS)
+  return ownRandom().toString(36).slice(2).padEnd(RANDOM_LETTERS, '0').slice(0, RANDOM_LETTERS)
 }
 
 /** Whether a path of another host can be such a directory. */

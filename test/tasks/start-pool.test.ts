@@ -71,7 +71,7 @@ describe('a pool that a program starts', function () {
       expect(await stderr).not.to.match(/\(node:\d+\)/)
     })
 
-  it('serves a test whose timers are fake @more', async () => {
+  it('serves a test whose timers and random numbers are fake @more', async () => {
     const { ended, stdout, stderr } = start('', 'fake-timers.js')
     expect([await ended, await stdout], await stderr).to.deep.equal([0, 'done\n'])
   })

@@ -4,7 +4,7 @@
  */
 import { join } from 'node:path'
 import { readOr } from '../../errors.ts'
-import { pause } from '../../globals.ts'
+import { ownRandom, pause } from '../../globals.ts'
 import type { AgentMessage, Network } from '../../protocol/control.ts'
 import type { Logger } from '../../logger.ts'
 import type { Protection } from '../../transport/zeromq/keys.ts'
@@ -207,7 +207,7 @@ export class Fleet implements Agent {
           const silent = hosts.filter((host) => this.#hosts.get(nameOf(host))?.isConnected !== true)
           return [{ hosts: silent, reason: `has not answered within ${startLimit} s`, words: start.lines.slice(-LAST) }]
         }
-        const delay = FIRST_PAUSE * 2 ** attempt * (0.5 + Math.random())
+        const delay = FIRST_PAUSE * 2 ** attempt * (0.5 + ownRandom())
         const isLast = attempt === ATTEMPTS || performance.now() + delay > deadline
         if (isLast || starter.isPassing?.(end, start.lines) !== true) return explainEnd(start.lines, end, hosts)
         await pause(delay)

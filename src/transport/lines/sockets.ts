@@ -4,6 +4,7 @@
  */
 import { endianness } from 'node:os'
 import { isIPv4, isIPv6 } from 'node:net'
+import { ownRandom } from '../../globals.ts'
 import type { Native, Pinned } from '../native.ts'
 import type { keepalive } from '../zeromq/sockets.ts'
 
@@ -108,7 +109,7 @@ export class Sockets {
     try {
       this.#set(fd, SOL_SOCKET, SO_REUSEADDR, 1)
       const count = last - first + 1
-      const start = Math.floor(Math.random() * count)
+      const start = Math.floor(ownRandom() * count)
       const isBound = (index: number): boolean => {
         const length = this.#write(host, first + ((start + index) % count))
         return this.#calls.bind(fd, address, length) === 0 && this.#calls.listen(fd, BACKLOG) === 0

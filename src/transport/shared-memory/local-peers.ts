@@ -6,6 +6,7 @@
  */
 import * as fs from 'node:fs'
 import { readOr } from '../../errors.ts'
+import { ownRandom } from '../../globals.ts'
 import type { Body } from '../../wire/body.ts'
 import { Header, bodyBytes, isPieceGone } from '../../wire/header.ts'
 import { queued, type FastPath, type Packet, type QueuedPacket, type Receiver } from '../transport.ts'
@@ -301,7 +302,7 @@ export class LocalPeers {
   }
   readonly #options: LocalPeersOptions
   /** Other ranks read these random words to find out whether they may read this memory. V8 never moves arrays of more than 64 bytes. */
-  readonly #probe = new Int32Array(32).map(() => Math.random() * 2 ** 32)
+  readonly #probe = new Int32Array(32).map(() => ownRandom() * 2 ** 32)
   #hasLeft = false
 
   constructor(segment: MappedSegment, options: LocalPeersOptions, waiting: Waiting) {

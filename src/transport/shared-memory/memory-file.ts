@@ -4,6 +4,7 @@
  */
 import * as fs from 'node:fs'
 import { hostname } from 'node:os'
+import { ownRandom } from '../../globals.ts'
 import { shareInProcess } from '../../package.ts'
 import { loadNative, type Native } from '../native.ts'
 
@@ -49,7 +50,7 @@ export function createFile(isBounded = false, bytes = 0): { file: number; offer:
   let file: number | undefined
   try {
     file = isBounded ? openNameless('/dev/shm', process.pid) : openByNode(native)
-    const content = String(Math.random())
+    const content = String(ownRandom())
     fs.writeSync(file, content)
     if (bytes > 0) fs.ftruncateSync(file, bytes)
     return { file, offer: { host: hostname(), path: pathOf(file), content } }

@@ -14,6 +14,7 @@ import { existsSync, readFileSync, readdirSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import type * as Zeromq from 'zeromq'
 import { checkDescriptors } from '../../descriptors.ts'
+import { ownRandom } from '../../globals.ts'
 import { valueOf } from '../../node-internals.ts'
 import type { Keys, Protection } from './keys.ts'
 
@@ -309,7 +310,7 @@ class NotifyingRouter extends Router {
   /** Binds to a free port of the range. Begins anywhere, so processes that start together seldom try the same ports. */
   #bindAtFirst(place: string, first: number, last: number): void {
     const count = last - first + 1
-    const start = Math.floor(Math.random() * count)
+    const start = Math.floor(ownRandom() * count)
     for (let index = 0; index < count; index++)
       try {
         return this.bindSync(`${place}${first + ((start + index) % count)}`)
