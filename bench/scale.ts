@@ -43,7 +43,7 @@ export const SCALES: Readonly<Record<Mode, Scale>> = {
     duration: 50,
     sizes: [8, 64, 512, 4 * KIB, 16 * KIB, 64 * KIB, 256 * KIB, MIB, 8 * MIB],
     collectiveSizes: [8, KIB, 64 * KIB, MIB, 8 * MIB],
-    fieldSizes: [64 * KIB, MIB, 8 * MIB],
+    fieldSizes: [64 * KIB, MIB, 8 * MIB, 64 * MIB],
     swapSizes: [8, 4 * KIB, 96 * KIB, 128 * KIB, 256 * KIB, 512 * KIB, MIB, 2 * MIB, 8 * MIB],
     windowSizes: [KIB, 64 * KIB, MIB],
     ranks: [2, 4, 8],
