@@ -1,6 +1,6 @@
 /** Makes, copies, compares and describes typed arrays. A Buffer stays a Buffer. */
-import { copyOfBytes, HUGE_BYTES, inHugePages } from '../wire/new-memory.ts'
-import { bytesOf, classNamed, isTypedArray, type TypedArray, type TypedArrayName } from '../wire/types.ts'
+import { copyInHugePages, inHugePages } from '../wire/new-memory.ts'
+import { classNamed, isTypedArray, type TypedArray, type TypedArrayName } from '../wire/types.ts'
 
 type ArrayName = TypedArrayName | 'Buffer'
 
@@ -22,7 +22,7 @@ export function viewLike<A extends TypedArray>(array: A, memory: ArrayBuffer, at
 export function copyOf<A extends TypedArray>(array: A): A {
   // The constructor does not clear the new memory first.
   const Type = classNamed(array[Symbol.toStringTag]) as unknown as new (source: A | ArrayBuffer) => A
-  const copy = new Type(array.byteLength < HUGE_BYTES ? array : copyOfBytes(bytesOf(array)))
+  const copy = new Type(copyInHugePages(array) ?? array)
   return Buffer.isBuffer(array) ? (Buffer.from(copy.buffer) as TypedArray as A) : copy
 }
 

@@ -252,7 +252,7 @@ interface CsvTable {
   readonly separators: string
 }
 
-/** V8 keeps more properties than these in a hash table. It is then five times quicker to fill an object that has no prototype yet. */
+/** V8 keeps more properties than these in a hash table. It is then several times quicker to fill an object that has no prototype yet. */
 const MOST_FAST_COLUMNS = 1020
 
 /**

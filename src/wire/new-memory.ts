@@ -2,6 +2,8 @@
  * New memory for large values. The first access to a page takes several times as long as copying its bytes, and a large array mostly
  * lies in new pages. So such arrays ask for huge pages, as those of NumPy do.
  */
+import { constants } from 'node:buffer'
+import { bytesOf } from './types.ts'
 
 /** The least bytes of an array that asks for huge pages. */
 export const HUGE_BYTES = 4 * 1024 * 1024
@@ -29,4 +31,10 @@ export function copyOfBytes(bytes: Uint8Array): ArrayBuffer {
   const copy = newBytes(bytes.length)
   copy.set(bytes)
   return copy.buffer
+}
+
+/** The same of an array that asks for huge pages. Undefined for a shorter one, and for one of more bytes than a view of Node 20 has. */
+export function copyInHugePages(array: ArrayBufferView): ArrayBuffer | undefined {
+  const { byteLength } = array
+  return byteLength >= HUGE_BYTES && byteLength <= constants.MAX_LENGTH ? copyOfBytes(bytesOf(array)) : undefined
 }

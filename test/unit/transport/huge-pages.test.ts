@@ -68,4 +68,9 @@ describe('a large array that zmpi makes', () => {
     it(`asks for huge pages as ${purpose}`, () => {
       expect(asksForHugePages(make())).to.equal(systemHasAny)
     })
+
+  it('may be an operand of more than 4 GiB, although Node 20 has no view of so many bytes @more', () => {
+    const long = new Float64Array(2 ** 29 + 1).fill(7, -1)
+    expect(copyOf(long).at(-1)).to.equal(7)
+  })
 })
