@@ -139,7 +139,10 @@ function textOf(value: unknown): string {
 }
 
 function isCarried(value: unknown): boolean {
-  return readOr(undefined, () => [codec.copy(value)]) !== undefined
+  return readOr(false, () => {
+    codec.copy(value)
+    return true
+  })
 }
 
 /** Also of another realm, as of `node:vm`. */
