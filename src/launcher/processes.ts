@@ -12,6 +12,12 @@ export function readText(path: string): string {
   return readOr('', () => readFileSync(path, 'utf8'))
 }
 
+/** All processes of this host. The highest number comes first, because those of a job are mostly the latest. */
+export function processIds(): number[] {
+  const numbers = readOr([], () => readdirSync('/proc')).map(Number)
+  return numbers.filter((pid) => pid > 0).toSorted((one, other) => other - one)
+}
+
 interface ProcessStatus {
   /** A letter, such as T for a process that a signal has stopped; empty if there is no such process. */
   readonly state: string
@@ -58,9 +64,9 @@ export function sendSignal(target: number, signal: NodeJS.Signals | 0): boolean 
 /** False for zombies, which still get signals. In a container, zmpirun may be the first process: then nobody removes them. */
 export function isGroupAlive(group: number): boolean {
   if (!sendSignal(-group, 0)) return false
-  const pids = readOr([], () => readdirSync('/proc')).filter((name) => /^\d+$/.test(name))
+  const pids = processIds()
   const isMember = (status: ProcessStatus): boolean => status.isAlive && status.group === String(group)
-  return pids.length === 0 || pids.some((pid) => isMember(processStatusOf(Number(pid))))
+  return pids.length === 0 || pids.some((pid) => isMember(processStatusOf(pid)))
 }
 
 /** Resolves as `event` does, or with undefined after so many milliseconds, when data that had arrived by then was read. */

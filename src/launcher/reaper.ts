@@ -5,15 +5,15 @@
  * have started in sessions of their own. If this process dies before, for whatever reason, a shell in a session of its own notices the end
  * of the pipe from here and cleans up. Ranks need not cooperate, so busy loops and programs that do not use zmpi are killed too.
  */
-import { lstatSync, mkdirSync, readFileSync, readdirSync, rmSync } from 'node:fs'
+import { lstatSync, mkdirSync, readFileSync, rmSync } from 'node:fs'
 import type { Socket } from 'node:net'
 import { tmpdir } from 'node:os'
 import { resolve } from 'node:path'
 import type { ChildProcess } from 'node:child_process'
 import { MpiError, readOr } from '../errors.ts'
-import { ownRandom } from '../globals.ts'
+import { nextTurn, ownRandom, pause } from '../globals.ts'
 import { createWindowsDirectory, isWindows } from '../protocol/windows.ts'
-import { sendSignal, processStatusOf } from './processes.ts'
+import { processIds, processStatusOf, sendSignal } from './processes.ts'
 import { spawnShell } from './spawn.ts'
 
 /** A program for Node: kills the processes of a job. It looks several times, because they may start others meanwhile. */
@@ -52,6 +52,13 @@ rm "$2" -- "$1"
 `
 
 const TIME_TO_DIE = 2000
+/** So many processes are read in one turn of the event loop, which takes some milliseconds. */
+const READ_AT_ONCE = 100
+/**
+ * A process that has ended before it was read may have left a child, as a daemon does twice. So the processes are listed again, but only so
+ * often: on a busy host, one always ends.
+ */
+const SPARE_LISTS = 4
 
 export class Reaper {
   readonly #path: string
@@ -86,16 +93,29 @@ export class Reaper {
     this.#input?.write(`!${signal.slice('SIG'.length)} ${group}\n`)
   }
 
-  /** After the end of all ranks: kills what they have started in other sessions, and resolves when it is dead. */
+  /**
+   * After the end of all ranks: kills what they have started in other sessions, and resolves when it is dead. A host may have thousands of
+   * other processes. So each is read once, and the event loop goes on meanwhile: the program of a pool serves requests.
+   */
   async killStragglers(): Promise<void> {
-    const deadline = performance.now() + TIME_TO_DIE
-    let alive: number[] = []
-    while (performance.now() < deadline) {
-      const { pids, isComplete } = processesOfJob(this.#path)
-      for (const pid of pids) sendSignal(pid, 'SIGKILL')
-      alive = [...alive, ...pids].filter((pid) => processStatusOf(pid).isAlive)
-      if (isComplete && pids.length === 0 && alive.length === 0) return
-      await new Promise((wake) => setTimeout(wake, 2))
+    const known = new Map<number, Standing>()
+    let pids = processIds()
+    let spareLists = SPARE_LISTS
+    let deadline: number | undefined
+    while (pids.length > 0 && performance.now() < (deadline ?? Infinity)) {
+      for (const [index, pid] of pids.entries()) {
+        if ((index + 1) % READ_AT_ONCE === 0) await nextTurn()
+        const standing = known.get(pid) === 'member' ? standingOfKilled(pid) : standingOf(pid, this.#path)
+        if (standing === 'member') sendSignal(pid, 'SIGKILL')
+        known.set(pid, standing)
+      }
+      deadline ??= performance.now() + TIME_TO_DIE
+      const that = (standing: Standing): number[] => pids.filter((pid) => known.get(pid) === standing)
+      const open = [...that('member'), ...that('starting')]
+      // These may have started a process after the list was made.
+      const isListOld = that('member').length > 0 || (that('ended').length > 0 && spareLists-- > 0)
+      if (open.length > 0) await pause(2)
+      pids = [...open, ...(isListOld ? processIds().filter((pid) => !known.has(pid)) : [])]
     }
   }
 
@@ -116,21 +136,23 @@ export class Reaper {
   }
 }
 
-/** Finds the processes of a job by their environment. Not `isComplete` if one was just starting a program, or has just ended. */
-function processesOfJob(directory: string): { readonly pids: readonly number[]; readonly isComplete: boolean } {
-  const entry = `\0ZMPI_JOB_DIR=${directory}\0`
-  const pids: number[] = []
-  let isComplete = true
-  for (const pid of readOr([], () => readdirSync('/proc')).map(Number))
-    try {
-      if (!(pid > 0) || pid === process.pid) continue
-      const variables = readFileSync(`/proc/${pid}/environ`, 'utf8')
-      if (`\0${variables}`.includes(entry)) pids.push(pid)
-      else if (variables === '' && processStatusOf(pid).hasEnvironment) isComplete = false
-    } catch (error) {
-      if ((error as NodeJS.ErrnoException).code === 'ENOENT') isComplete = false
-    }
-  return { pids, isComplete }
+/** How a process stands to a job. While it is `starting` a program, its environment cannot be read. One that has no environment counts as `ended`. */
+type Standing = 'member' | 'other' | 'starting' | 'ended'
+
+function standingOf(pid: number, directory: string): Standing {
+  if (pid === process.pid) return 'other'
+  try {
+    const variables = readFileSync(`/proc/${pid}/environ`, 'utf8')
+    if (variables !== '') return `\0${variables}`.includes(`\0ZMPI_JOB_DIR=${directory}\0`) ? 'member' : 'other'
+  } catch (error) {
+    return ['ENOENT', 'ESRCH'].includes((error as NodeJS.ErrnoException).code ?? '') ? 'ended' : 'other'
+  }
+  return processStatusOf(pid).hasEnvironment ? 'starting' : 'ended'
+}
+
+/** A dying process loses its environment before it ends. */
+function standingOfKilled(pid: number): Standing {
+  return processStatusOf(pid).isAlive ? 'member' : 'ended'
 }
 
 /** Socket names end at 107 bytes: this leaves room for names below the directory. */
