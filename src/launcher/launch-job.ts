@@ -25,7 +25,7 @@ import { Output, outputStyle, tolerantOutput, type OutputTargets } from './outpu
 import type { Plan } from './plan.ts'
 import { readText, processStatusOf } from './processes.ts'
 import { rankStarter } from './program.ts'
-import { Reaper, createJobDirectory } from './reaper.ts'
+import { Reaper, createJobDirectory, isJobDirectory } from './reaper.ts'
 import type { FleetOptions } from './remote/fleet.ts'
 import { addressOn } from './remote/addresses.ts'
 import { isStdinInheritable, isStdinReadable, receivesStdin } from './stdin.ts'
@@ -162,8 +162,10 @@ function warnOfOthers(
   for (const { host } of placements) own[host.name] = (own[host.name] ?? 0) + 1
   writeFileSync(join(directory, name), JSON.stringify(own))
   const place = dirname(directory)
-  const texts = readOr([], () => readdirSync(place)).map((entry) => readText(join(place, entry, name)))
-  const jobs = texts.filter((text) => text !== '').map((text) => JSON.parse(text) as Record<string, number>)
+  const jobs = readOr([], () => readdirSync(place))
+    .map((entry) => `${place}/${entry}`)
+    .filter(isJobDirectory)
+    .flatMap((path) => readOr([], () => [JSON.parse(readText(join(path, name))) as Record<string, number>]))
   const crowded = placements.find(
     ({ host }) => jobs.length > 1 && jobs.reduce((sum, counts) => sum + (counts[host.name] ?? 0), 0) > host.slots,
   )

@@ -1,6 +1,6 @@
 import { execFileSync } from 'node:child_process'
 import { mkdirSync, mkdtempSync, readFileSync, realpathSync, rmSync, writeFileSync } from 'node:fs'
-import { availableParallelism, tmpdir } from 'node:os'
+import { availableParallelism, hostname, tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { expect } from 'chai'
@@ -117,6 +117,16 @@ describe('what a rank gets', () => {
   it('is a directory of the job for it alone, gone afterwards @more', async () => {
     const { stdout } = await zmpirun(['-n', '1', 'sh', '-c', 'stat -c %a "$ZMPI_JOB_DIR"'])
     expect(stdout).to.equal('700\n')
+  })
+
+  it("is that directory also beside another program's file that is named after the job of Slurm @more", async () => {
+    const place = mkdtempSync(join(tmpdir(), 'z'))
+    mkdirSync(join(place, 'logs'))
+    writeFileSync(join(place, 'logs', 'slurm-7'), 'a log')
+    const slurm = { SLURM_JOB_ID: '7', SLURM_JOB_NODELIST: hostname(), SLURM_TASKS_PER_NODE: '2' }
+    const job = await zmpirun(['-n', '2', program('hello.mjs')], { env: { ...slurm, TMPDIR: place } })
+    rmSync(place, { recursive: true })
+    expect(job).to.include({ code: 0, stderr: '' })
   })
 })
 
