@@ -1,10 +1,12 @@
 /**
  * `npm run soak`: a server on `startPool`, under load, with tasks that throw, hang, leak, crash and are given up, and a module that
- * sometimes does not load. Each request must get its one answer. At the end all ranks are there, and memory and descriptors are level.
+ * sometimes does not load. At times the server has no free descriptor. Each request must get its one answer. At the end all ranks are there,
+ * and memory and descriptors are level.
  */
+import { execFileSync } from 'node:child_process'
 import { randomInt } from 'node:crypto'
 import { once } from 'node:events'
-import { mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
+import { closeSync, mkdtempSync, openSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
 import { Agent, createServer, request, type IncomingMessage } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { tmpdir } from 'node:os'
@@ -33,6 +35,8 @@ const ANSWERS: Readonly<Record<string, string>> = {
   ...{ echo: 'done', wait: 'done', compute: 'done', leak: 'done', fail: 'RefusedRequest', crash: 'ERR_RANK_FAILED' },
   ...{ hang: 'ERR_TIMEOUT', spin: 'ERR_TIMEOUT', leave: 'gone', stall: 'done' },
 }
+/** How a request ends if the client or the server has no descriptor for its connection. */
+const NO_CONNECTION = /^(connect EMFILE|(read|write) (ECONNRESET|EPIPE)|socket hang up)/
 const WEIGHTS = { echo: 60, wait: 12, compute: 12, leak: 6, fail: 4, crash: 1, hang: 1, spin: 1, leave: 3, stall: 1 }
 
 const { values } = parseArgs({
@@ -53,6 +57,11 @@ const concurrency = Number(values.concurrency)
 const random = new Random(Number(values.seed))
 const say = (line: string): void => void process.stdout.write(`${line}\n`)
 say(`${minutes} minutes, concurrency ${concurrency}, seed ${values.seed}`)
+
+// So it takes little time to use them up.
+execFileSync('prlimit', [`--pid=${process.pid}`, `--nofile=${200 + 4 * CLIENTS * concurrency}:`])
+/** The descriptors that the soak keeps from the server. */
+const taken: number[] = []
 
 const directory = mkdtempSync(join(tmpdir(), 'zmpi-soak-'))
 const refusing = join(directory, 'refuses')
@@ -113,20 +122,38 @@ const kinds = Object.entries(WEIGHTS).flatMap(([name, weight]) => Array.from({ l
 async function client(): Promise<void> {
   while (performance.now() < end) {
     const task = kinds[random.below(kinds.length)] ?? 'echo'
+    // Without descriptors, a client that has left could not come back.
+    if (task === 'leave' && taken.length > 0) continue
     const how = await ask(task, counts.asked++)
-    if (how === 'ERR_BUSY') await pause(20)
+    if (how === 'ERR_BUSY' || (taken.length > 0 && NO_CONNECTION.test(how))) await pause(20)
     // A task that crashes or never ends takes the other tasks of its rank with it.
     else if (how !== ANSWERS[task] && (concurrency === 1 || how !== 'ERR_RANK_FAILED')) complain(`${task}: ${how}`)
   }
 }
 
-/** For some seconds of each half minute, ranks cannot load their module. */
-async function refuseAtTimes(): Promise<void> {
+/** Takes all descriptors but some, so that each step of the start of a rank may be the one that fails. */
+function takeDescriptors(left: number): void {
+  try {
+    for (;;) taken.push(openSync('/dev/null', 'r'))
+  } catch {
+    for (const descriptor of taken.splice(0, left)) closeSync(descriptor)
+  }
+}
+
+/** For some seconds of each half minute, ranks cannot load their module. For some more, the server lacks descriptors. */
+async function disturbAtTimes(): Promise<void> {
+  const leaveAlone = (): Promise<void> => pause(Math.max(0, Math.min(12_000, end - performance.now())))
   while (performance.now() < end) {
-    await pause(Math.min(20_000, end - performance.now()))
+    await leaveAlone()
     writeFileSync(refusing, '')
     await pause(3000)
     rmSync(refusing, { force: true })
+    await leaveAlone()
+    for (let step = 0; step < 300; step++) {
+      takeDescriptors(random.below(2) * random.below(20))
+      await pause(10)
+    }
+    for (const descriptor of taken.splice(0)) closeSync(descriptor)
   }
 }
 
@@ -137,6 +164,7 @@ interface Sample {
 
 const samples: Sample[] = []
 const sampling = setInterval(() => {
+  if (taken.length > 0) return
   const megabytes = process.memoryUsage.rss() / 2 ** 20
   samples.push({ megabytes, descriptors: readdirSync('/proc/self/fd').length })
 }, 1000)
@@ -151,7 +179,7 @@ function liveMegabytes(): number {
 
 const [liveBefore] = await Promise.all([
   pause(0.4 * minutes * 60_000).then(liveMegabytes),
-  refuseAtTimes(),
+  disturbAtTimes(),
   ...Array.from({ length: CLIENTS * concurrency }, client),
 ])
 const liveAfter = liveMegabytes()
