@@ -4,9 +4,11 @@
  * are closed. If the agent's own process dies, the reaper does the rest.
  */
 import type { ChildProcess } from 'node:child_process'
+import { writeFileSync } from 'node:fs'
 import { connect, type Server, type Socket } from 'node:net'
-import { availableParallelism } from 'node:os'
+import { availableParallelism, totalmem } from 'node:os'
 import { Readable } from 'node:stream'
+import { readOr } from '../errors.ts'
 import { ControlWriter, LineDecoder, encodeLine } from '../protocol/control.ts'
 import type { AgentMessage, FoundAddress, Network, RankMessage, Write } from '../protocol/control.ts'
 import { writeEnvironment, type RankEnvironment } from '../protocol/environment.ts'
@@ -14,6 +16,7 @@ import { acceptRanks, controlPathOf, isWindows, signalWindows } from '../protoco
 import { loadNative } from '../transport/native.ts'
 import type { Agent, AgentEvents, RankStart } from './agent.ts'
 import { StateLock } from './claims.ts'
+import { readGroupLimits } from './machine.ts'
 import { isGroupAlive, readText, sendSignal, processStatusOf, within } from './processes.ts'
 import type { Reaper } from './reaper.ts'
 import { hostOf, portOf } from './remote/addresses.ts'
@@ -27,7 +30,7 @@ const CHECK_GROUP = 20
 const EXIT_STOPPED = 143
 /** After so many milliseconds of starting ranks, signals and messages have a turn. */
 const STARTING = 50
-/** Milliseconds between two checks for stopped processes. */
+/** Milliseconds between two checks for stopped processes, and of this process's memory. */
 const CHECK_STATES = 1000
 /** Leases, and at least milliseconds, for a connection to another host. TCP tries again within twice the length of an outage. */
 const LEASES = 2
@@ -70,7 +73,8 @@ export class LocalAgent implements Agent {
   #ending: NodeJS.Signals | undefined
   /** The launcher itself has stopped the ranks. */
   #isPaused = false
-  #stopWatch: NodeJS.Timeout | undefined
+  #checks: NodeJS.Timeout | undefined
+  readonly #killOrder = new KillOrder()
   /** Listens at `ZMPI_CONTROL_PATH`. */
   #server: Server | undefined
   readonly #stateLock = new StateLock()
@@ -87,7 +91,10 @@ export class LocalAgent implements Agent {
   start(ranks: readonly RankStart[]): void {
     this.#neighbours = ranks.map(({ placement }) => placement.rank)
     this.#stays = staysInSession(ranks.length, this.#facts.segment !== '')
-    this.#stopWatch = setInterval(() => this.#findStopped(), CHECK_STATES).unref()
+    this.#checks = setInterval(() => {
+      this.#findStopped()
+      this.#killOrder.update([...this.#ranks.values()].map((rank) => rank.process))
+    }, CHECK_STATES).unref()
     void this.#startAll(ranks)
   }
 
@@ -131,7 +138,7 @@ export class LocalAgent implements Agent {
   /** Lets go of ranks that cannot be killed, so that this process can end. */
   close(): void {
     this.#stateLock.close()
-    clearInterval(this.#stopWatch)
+    clearInterval(this.#checks)
     for (const socket of this.#routes.values()) socket.destroy()
     for (const { process: child, control, streams } of this.#ranks.values()) {
       child.unref()
@@ -208,6 +215,7 @@ export class LocalAgent implements Agent {
       return
     }
     this.#reaper.guard(pid)
+    this.#killOrder.add(child)
     if (isBackground === true) for (const handle of [child, started.control, stdin, stdout, stderr]) handle?.unref()
     const control = new ControlChannel(started.control, (message) => this.#events.onMessage(rank, message))
     const local = {
@@ -296,6 +304,42 @@ export class LocalAgent implements Agent {
     const controlPath = runsPreload(command) && !isWindows ? '' : this.#listen()
     const place = { rank, localRank, localSize, neighbours: this.#neighbours }
     return writeEnvironment({ ...this.#facts, ...place, controlFd: CONTROL_FD, controlPath })
+  }
+}
+
+/** Linux never kills a process with the lowest adjustment. Neither does it kill the ranks, which inherit that. */
+const [NEVER_KILLED, KILLED_FIRST] = [-1000, 1000]
+
+/**
+ * When memory runs out, Linux kills the largest process. That may be this one, a server for instance, and then all ranks end without a word.
+ * So each rank counts as larger by the size of this process, and dies before it. It does not count as more, because then it would also
+ * die for other programs.
+ */
+class KillOrder {
+  readonly #bytes = Math.min(totalmem(), readGroupLimits().bytes)
+  /** For `oom_score_adj`, in thousandths of the memory. */
+  #adjustment = this.#needed()
+
+  add(child: ChildProcess): void {
+    const path = `/proc/${child.pid}/oom_score_adj`
+    // The number of a process that has ended may belong to another one. A rank may have chosen a higher value itself.
+    if ((child.exitCode ?? child.signalCode) === null && Number.parseInt(readText(path)) < this.#adjustment)
+      readOr(undefined, () => writeFileSync(path, String(this.#adjustment)))
+  }
+
+  /** This process may have grown. */
+  update(children: readonly ChildProcess[]): void {
+    const needed = this.#needed()
+    if (needed <= this.#adjustment) return
+    this.#adjustment = needed
+    for (const child of children) this.add(child)
+  }
+
+  #needed(): number {
+    const own = Number.parseInt(readText('/proc/self/oom_score_adj'))
+    if (!(own > NEVER_KILLED)) return NEVER_KILLED
+    const share = readOr(0, () => process.memoryUsage.rss()) / this.#bytes
+    return Math.min(own + Math.ceil(KILLED_FIRST * share), KILLED_FIRST)
   }
 }
 

@@ -195,8 +195,10 @@ export function limitOf(text: string, name: string): number {
 }
 
 /** The limits of this process's control groups and of those around them. Version 1 has a hierarchy for each kind of limit. */
-export function readGroupLimits(read: (path: string) => string = readText): { cores: number; threads: number } {
-  const limits = { cores: Infinity, threads: Infinity }
+export function readGroupLimits(
+  read: (path: string) => string = readText,
+): Record<'cores' | 'threads' | 'bytes', number> {
+  const limits = { cores: Infinity, threads: Infinity, bytes: Infinity }
   for (const line of read('/proc/self/cgroup').split('\n')) {
     const [, controllers = '', group = ''] = /^\d+:([^:]*):(.*)$/.exec(line) ?? []
     const names = group.split('/')
@@ -207,6 +209,8 @@ export function readGroupLimits(read: (path: string) => string = readText): { co
       const cores = [(quota ?? NaN) / (period ?? NaN), number('cpu.cfs_quota_us') / number('cpu.cfs_period_us')]
       // Without a limit version 1 has a quota of -1, and version 2 the word "max".
       limits.cores = Math.min(limits.cores, ...cores.filter((count) => count > 0))
+      const bytes = [number('memory.max'), number('memory.limit_in_bytes')]
+      limits.bytes = Math.min(limits.bytes, ...bytes.filter((count) => count > 0))
       const threads = number('pids.max') - number('pids.current')
       if (!Number.isNaN(threads)) limits.threads = Math.min(limits.threads, Math.max(0, threads))
     }

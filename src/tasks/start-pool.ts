@@ -58,6 +58,7 @@ const EXIT_TIME = 5000
 /** Service managers signal all processes of a service, unless they are told otherwise. */
 const STOPPED =
   ' while the pool finished its calls; send that signal to this program alone (systemd: KillMode=mixed, pm2: --no-treekill)'
+const KILLED = '. The system kills so when memory runs out: start fewer ranks'
 
 /**
  * Starts ranks that run the exports of a module, from any program of Node. A rank that dies is replaced. The pool does not keep
@@ -368,12 +369,15 @@ class RankPool {
   async #lost(lost: RankProcess, rank: number, how: string): Promise<void> {
     const death = await lost.ended()
     this.#ranks.delete(lost)
+    const isKilled = how.includes('SIGKILL')
     // Then another attempt follows anyway.
-    if (lost.tasks === undefined) return lost.rejectAsDead(`${lost.name} ${how} while it loaded ${this.file}`)
+    if (lost.tasks === undefined)
+      return lost.rejectAsDead(`${lost.name} ${how} while it loaded ${this.file}${isKilled ? KILLED : ''}`)
     const hasRun = this.dealer.died(lost, how, death) || lost.hasReplied
     lost.connection.close()
     const isStopped = this.#isFinishing && /SIGTERM|SIGINT/.test(how)
-    if (!lost.isEnded) this.say(`${lost.name} ${how}${isStopped ? STOPPED : '; another rank takes its place'}`)
+    const next = `; another rank takes its place${isKilled ? `${KILLED}, or limit them by memoryPerRank` : ''}`
+    if (!lost.isEnded) this.say(`${lost.name} ${how}${isStopped ? STOPPED : next}`)
     // A module may load and then crash by itself, as when its connection to a database fails.
     if (hasRun || lost.isEnded) this.#attempts[rank] = new Attempts()
     await (this.#attempts[rank] ??= new Attempts()).make(

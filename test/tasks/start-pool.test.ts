@@ -207,6 +207,12 @@ describe('a pool that a program starts', function () {
     expect(stderr).to.match(/rank 0 on .* is still there 5 s after SIGKILL: .*; it counts as ended$/m)
   })
 
+  it('lets a rank die before its program if memory runs out, and names that cause of SIGKILL @more', async () => {
+    const { stdout, stderr } = await inShell('exec timeout 60 "$@"', 'little-memory.js', '')
+    expect(stdout).to.equal('done\n')
+    expect(stderr).to.match(/^zmpi: rank 0 was killed by SIGKILL; .* when memory runs out: .*memoryPerRank/m)
+  })
+
   it('names the cure if a signal for the program also ends its ranks @more', async () => {
     const { stderr } = await inShell('"$@"', 'serving.js', 'names the cure')
     expect(stderr).to.match(/^zmpi: rank \d was killed by SIGTERM while the pool finished its calls; .*KillMode=mixed/m)

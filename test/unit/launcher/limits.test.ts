@@ -78,8 +78,9 @@ describe('limits of control groups', () => {
       '/sys/fs/cgroup/cpu.max': '150000 100000\n',
       '/sys/fs/cgroup/pids.max': '100\n',
       '/sys/fs/cgroup/pids.current': '10\n',
+      '/sys/fs/cgroup/memory.max': '4096\n',
     })
-    expect(limits).to.deep.equal({ cores: 1.5, threads: 90 })
+    expect(limits).to.deep.equal({ cores: 1.5, threads: 90, bytes: 4096 })
   })
 
   it('of version 2 are the narrowest on the way to the root', () => {
@@ -92,13 +93,16 @@ describe('limits of control groups', () => {
       '/sys/fs/cgroup/user.slice/job/cpu.max': 'max 100000\n',
       '/sys/fs/cgroup/user.slice/job/pids.max': '4\n',
       '/sys/fs/cgroup/user.slice/job/pids.current': '5\n',
+      '/sys/fs/cgroup/user.slice/memory.max': '8192\n',
+      '/sys/fs/cgroup/user.slice/job/memory.max': 'max\n',
     })
-    expect(limits).to.deep.equal({ cores: 2, threads: 0 })
+    expect(limits).to.deep.equal({ cores: 2, threads: 0, bytes: 8192 })
   })
 
   it('of version 1 are found in a container, whose group has another name outside', () => {
     const limits = limitsIn({
-      '/proc/self/cgroup': '7:pids:/docker/1f\n4:cpu,cpuacct:/docker/1f\n1:name=systemd:/docker/1f\n',
+      '/proc/self/cgroup':
+        '7:pids:/docker/1f\n5:memory:/docker/1f\n4:cpu,cpuacct:/docker/1f\n1:name=systemd:/docker/1f\n',
       '/proc/self/mountinfo':
         '40 31 0:30 /docker/1f /sys/fs/cgroup/cpu,cpuacct ro,nosuid master:9 - cgroup cgroup rw,cpu,cpuacct\n' +
         '41 31 0:36 /docker/1f /sys/fs/cgroup/pids ro,nosuid master:17 - cgroup cgroup rw,pids\n',
@@ -106,8 +110,9 @@ describe('limits of control groups', () => {
       '/sys/fs/cgroup/cpu,cpuacct/cpu.cfs_period_us': '100000\n',
       '/sys/fs/cgroup/pids/pids.max': '64\n',
       '/sys/fs/cgroup/pids/pids.current': '14\n',
+      '/sys/fs/cgroup/memory/memory.limit_in_bytes': '4096\n',
     })
-    expect(limits).to.deep.equal({ cores: 1, threads: 50 })
+    expect(limits).to.deep.equal({ cores: 1, threads: 50, bytes: 4096 })
   })
 
   it('are none where there is no quota, and on other systems', () => {
@@ -117,7 +122,7 @@ describe('limits of control groups', () => {
       '/sys/fs/cgroup/cpu/cpu.cfs_quota_us': '-1\n',
       '/sys/fs/cgroup/cpu/cpu.cfs_period_us': '100000\n',
     })
-    expect(limits).to.deep.equal({ cores: Infinity, threads: Infinity })
-    expect(limitsIn({})).to.deep.equal({ cores: Infinity, threads: Infinity })
+    expect(limits).to.deep.equal({ cores: Infinity, threads: Infinity, bytes: Infinity })
+    expect(limitsIn({})).to.deep.equal(limits)
   })
 })
