@@ -204,7 +204,7 @@ export function isJobDirectory(path: string): boolean {
 }
 
 function temporaryPlaces({ XDG_RUNTIME_DIR: runtime = '' }: NodeJS.ProcessEnv): string[] {
-  // The last, because it is removed when the user logs out, although the job may go on.
+  // The last two may be emptied when the user logs out, although the job goes on. But a read-only container has only /dev/shm.
   const isOwn = readOr(false, () => lstatSync(runtime).uid === process.getuid?.())
-  return [...new Set([tmpdir(), '/tmp', ...(isOwn ? [runtime] : [])])]
+  return [...new Set([tmpdir(), '/tmp', ...(isOwn ? [runtime] : []), '/dev/shm'])]
 }

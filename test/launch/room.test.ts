@@ -55,6 +55,16 @@ else
       expect(stderr.match(/no shared memory: it could not be created/g)).to.have.length(4)
     })
 
+    it('is enough for a container that has no other place to write', async () => {
+      const script = 'mount -t tmpfs -o size=64m,noexec tmpfs /dev/shm && mount --bind -o ro /tmp /tmp && exec "$@"'
+      for (const transport of ['shm', 'zmq']) {
+        const within = ['unshare', '--mount', 'sh', '-c', script, 'sh']
+        const words = ['-n', '3', '--transport', transport, program('sum.mjs')]
+        const { code, stdout, stderr } = await zmpirun(words, { within, env: { TMPDIR: undefined } })
+        expect([code, stdout, stderr]).to.deep.equal([0, '[0] 3\n', ''])
+      }
+    })
+
     it('is told when nothing but shared memory is wanted', async () => {
       const { code, stdout, stderr } = await flood('ro', 'true', '--transport', 'shm')
       expect([code, stdout]).to.deep.equal([2, ''])
