@@ -16,6 +16,7 @@ import { within } from './processes.ts'
 import {
   describeDeath,
   describeEnd,
+  jobError,
   leftoversWarning,
   mayBeCrash,
   nameRank,
@@ -488,7 +489,11 @@ export class Job {
         this.#say(`${nameRank(record)} ${detail}; the job goes on without it`)
       this.#roster.depart(rank, { how: 'lost', detail, sent: undefined })
     }
-    onLost?.(rank, record.isLocal || reason !== undefined ? detail : `${detail} on ${host}`)
+    const { first } = this.#failure
+    // After a failure of the job, `end` would only name the launcher's own signal.
+    if (first !== undefined && first.kind !== 'interrupted')
+      onLost?.(rank, `ended with its job (${jobError(first).message})`)
+    else onLost?.(rank, record.isLocal || reason !== undefined ? detail : `${detail} on ${host}`)
     this.#leave(rank)
   }
 

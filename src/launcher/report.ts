@@ -223,7 +223,7 @@ const AWAIT_SENDS = 'await the sends, or finalize(), before process.exit; or let
 
 function afterBreak(reason: string, speaker: Speaker | undefined): string {
   // Such a reason names its remedy.
-  if (reason.includes('(ulimit -n)')) return ''
+  if (/\(ulimit -n\)|npm rebuild/.test(reason)) return ''
   if (NO_DESCRIPTOR.test(reason)) return FREE_DESCRIPTORS
   const option = speaker === 'zmpi' ? 'ZMPI_INTERFACE' : '--interface'
   return /^connection to rank \d+ on /.test(reason)

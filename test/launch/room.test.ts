@@ -85,6 +85,17 @@ describe('little address space @more', () => {
     })
 })
 
+describe('a system on which no addon of ZeroMQ loads @more', () => {
+  for (const hosts of ['-n 2', '--launcher local -H a,b'])
+    it(`is named with its cure, and not as a bug: ${hosts}`, async () => {
+      const words = [...hosts.split(' '), program('sum.mjs')]
+      const { code, stderr } = await zmpirun(words, { env: { NODE_OPTIONS: '--no-addons' } })
+      expect(code).to.be.above(0)
+      expect(stderr).to.match(/^zmpirun: .*no addon of ZeroMQ loads; .* npm rebuild zeromq$/m)
+      expect(stderr).not.to.match(/report it/)
+    })
+})
+
 describe('ranks without koffi @more', () => {
   const env = { NODE_OPTIONS: `--require=${JSON.stringify(program('without-koffi.cjs'))}` }
 

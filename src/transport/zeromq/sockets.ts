@@ -14,12 +14,25 @@ import { existsSync, readFileSync, readdirSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import type * as Zeromq from 'zeromq'
 import { checkDescriptors } from '../../descriptors.ts'
+import { MpiError } from '../../errors.ts'
 import { ownRandom } from '../../globals.ts'
 import { valueOf } from '../../node-internals.ts'
 import type { Keys, Protection } from './keys.ts'
 
-// This file is loaded by `require`. An `import` would fail then, if the program's own `import('zeromq')` is under way.
-const { capability, context, curveKeyPair, Dealer, Router } = createRequire(import.meta.url)('zeromq') as typeof Zeromq
+const { capability, context, curveKeyPair, Dealer, Router } = loadZeromq()
+
+/** This file is loaded by `require`. An `import` would fail then, if the program's own `import('zeromq')` is under way. */
+function loadZeromq(): typeof Zeromq {
+  try {
+    return createRequire(import.meta.url)('zeromq') as typeof Zeromq
+  } catch (error) {
+    // zeromq.js has printed the reason for each of its addons.
+    if (!(error as Error).message.startsWith('No compatible zeromq.js addon')) throw error
+    checkDescriptors(1, 'for ZeroMQ')
+    const remedy = 'let Node load addons, or build one for this system: npm rebuild zeromq'
+    throw new MpiError('ERR_LAUNCH', `no addon of ZeroMQ loads; ${remedy}`, { cause: error })
+  }
+}
 
 /** For so many milliseconds at most, a closed socket and the end of the process wait for queued messages to leave. */
 const LINGER = 1000

@@ -323,6 +323,19 @@ const rules: Record<string, () => Promise<void>> = {
     }
   },
 
+  async 'says why the job of a rank has failed'() {
+    const pool = await start({ ranks: 2, oversubscribe: true })
+    const message = /^rank \d .*\(rank \d aborted the job with code 3\) while it ran the task /
+    const waiting = rejects(pool.tasks.wait(60_000), { code: 'ERR_RANK_FAILED', message })
+    await Promise.all([waiting, rejects(pool.tasks.abort(), { code: 'ERR_RANK_FAILED', message })])
+    equal(await pool.tasks.same(1), 1)
+    await pool.close()
+    await rejects(start({ ranks: 2, oversubscribe: true, environment: { NODE_OPTIONS: '--no-addons' } }), {
+      code: 'ERR_LAUNCH',
+      message: /no addon of ZeroMQ loads/,
+    })
+  },
+
   async 'says that the heap of a rank was full'() {
     const environment = { NODE_OPTIONS: '--max-old-space-size=40' }
     for (const where of [{}, { launcher: 'local', hosts: 'other' }] as const) {
