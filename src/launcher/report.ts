@@ -485,7 +485,7 @@ const REMEDIES: Readonly<
   'let every rank call $1(), or pass the communicator self as its last argument: then this rank has the whole file':
     /(?:^|\n)MpiError.*: (lines|rows|writeArray)\(\) .*: rank \d+ has (?:ended|exited with code 0)/,
   'let every rank call $1(): rank $2 has ended without it':
-    /(?:^|\n)MpiError.*: (barrier|broadcast|scatter|gather|allgather|alltoall|reduce|allreduce|reduceScatter|scan|exclusiveScan|duplicate|split|subset|cartesian|free|pool|counter|lock|queue|sharedArray)(?:Into|ByHost)?\(.* cannot complete: rank (\d+) has/,
+    /(?:^|\n)MpiError.*: ((?:barrier|broadcast|scatter|gather|allgather|alltoall|reduce|allreduce|reduceScatter|scan|exclusiveScan|duplicate|split|subset|cartesian|free|pool|counter|lock|queue|sharedArray)(?:Into|ByHost)?)\(.* cannot complete: rank (\d+) has/,
   'see whether rank $1 sends this message before it ends, with this tag and on this communicator':
     /(?:^|\n)MpiError.*: (?:receive|probe)\w*\(.* cannot complete: rank (\d+) has/,
   'let all ranks call the same collectives in the same order, with the same types, lengths, root and operator':

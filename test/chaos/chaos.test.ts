@@ -1,11 +1,11 @@
 import { expect } from 'chai'
 import { Random } from '../support/random.ts'
+import { runCareless, runSurvivors } from './collective-jobs.ts'
 import { generate } from './generate.ts'
 import { MEMORY_LENGTHS, runOverMemory } from './over-memory.ts'
 import { PROCESS_LENGTHS, runOverProcesses } from './over-processes.ts'
 import { runPool } from './pools.ts'
 import type { Program } from './program.ts'
-import { runSurvivors } from './survivors.ts'
 
 /** `npm run chaos` is the long form of this. */
 describe('random programs see nothing but what MPI allows, and are stuck exactly when the model is, @more', function () {
@@ -56,5 +56,14 @@ describe('random collective calls end on all living ranks @more', function () {
   for (const seed of [1, 2, 11, 20, 33, 60])
     it(`with the calls of seed ${seed}`, async () => {
       expect(await runSurvivors(seed), `npm run chaos -- --over survivors --seed ${seed}`).to.equal(undefined)
+    })
+})
+
+describe('random collective calls take overlapping arrays, and a disagreement is named, @more', function () {
+  this.timeout(120_000)
+
+  for (let seed = 1; seed <= 8; seed++)
+    it(`with the calls of seed ${seed}`, async () => {
+      expect(await runCareless(seed), `npm run chaos -- --over careless --seed ${seed}`).to.equal(undefined)
     })
 })

@@ -2,6 +2,7 @@
 import { randomInt } from 'node:crypto'
 import { parseArgs } from 'node:util'
 import { Random } from '../support/random.ts'
+import { runCareless, runSurvivors } from './collective-jobs.ts'
 import { generate } from './generate.ts'
 import { runInterrupted } from './interruptions.ts'
 import { MEMORY_LENGTHS, runOverMemory, type Report } from './over-memory.ts'
@@ -9,7 +10,6 @@ import { PROCESS_LENGTHS, runOverProcesses } from './over-processes.ts'
 import { runPool } from './pools.ts'
 import { programText, type Program } from './program.ts'
 import { shrink } from './shrink.ts'
-import { runSurvivors } from './survivors.ts'
 
 const USAGE = `npm run chaos -- [options]
 
@@ -19,6 +19,7 @@ const USAGE = `npm run chaos -- [options]
                   resume: interrupts jobs that go on from saved state
                   pool: random calls and maps on pools with random settings
                   survivors: random collective calls, while a rank dies and the others go on
+                  careless: collective calls whose arrays overlap, and ranks that disagree on one
   --program N     only the program of this seed, as a failure names it
   --repeats N     so many times (1)
   --show          prints the program
@@ -90,6 +91,7 @@ const SERIES = {
   resume: { runJob: runInterrupted, success: 'interrupted jobs had the results of undisturbed ones' },
   pool: { runJob: runPool, success: 'pools have kept their promises' },
   survivors: { runJob: runSurvivors, success: 'jobs have ended all their collective calls' },
+  careless: { runJob: runCareless, success: 'jobs have named their disagreement, and had no wrong result' },
 }
 
 async function runSeries(name: keyof typeof SERIES, first: number, minutes: number): Promise<boolean> {

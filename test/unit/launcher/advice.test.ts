@@ -23,6 +23,12 @@ Node.js v20.20.2`,
     next: /^let every rank call reduce\(\): rank 1 has ended without it$/,
   },
   {
+    name: 'a collective with a target that another rank has left out',
+    printed: 'MpiError [ERR_RANK_EXITED]: gatherInto(source 1) at sum.ts:2 cannot complete: rank 1 has ended',
+    left: 'MpiError [ERR_RANK_EXITED]: gatherInto(source 1) at sum.ts:2 cannot complete: rank 1 has ended',
+    next: /^let every rank call gatherInto\(\): rank 1 has ended without it$/,
+  },
+  {
     name: 'a wrong argument',
     printed: `file:///opt/node_modules/zmpi/dist/lib/chunks/program.js:1236
 	return typeof value === "number" ? new RangeError(message) : new TypeError(message);

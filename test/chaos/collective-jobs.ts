@@ -1,0 +1,47 @@
+/** Runs the programs with random collective calls as jobs, which must also end by themselves and leave nothing behind. */
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { fileURLToPath } from 'node:url'
+import { zmpirun, type RunResult } from '../support/zmpirun.ts'
+
+const WAYS = [
+  [],
+  [],
+  ['--transport', 'zmq'],
+  ['--launcher', 'local', '--host', 'one:2,other:5', '--interface', 'lo'],
+] as const
+
+/** Returns what went wrong, or undefined. The seed also chooses 3 to 7 ranks, and the way of their messages. */
+async function run(name: string, seed: number, isWell: (result: RunResult) => boolean): Promise<string | undefined> {
+  const cwd = mkdtempSync(join(tmpdir(), 'zmpi-chaos-'))
+  const program = fileURLToPath(new URL(name, import.meta.url))
+  const words = ['-n', String(3 + (seed % 5)), ...(WAYS[seed % WAYS.length] ?? []), program, String(seed)]
+  try {
+    writeFileSync(join(cwd, 'lines.txt'), 'one line\n')
+    const result = await zmpirun(words, { cwd, timeout: 100_000 })
+    return isWell(result) ? undefined : `status ${result.code}\n${result.stdout}${result.stderr}`
+  } catch (error) {
+    return String(error)
+  } finally {
+    rmSync(cwd, { recursive: true })
+  }
+}
+
+export function runSurvivors(seed: number): Promise<string | undefined> {
+  return run('survivor-program.js', seed, ({ code, stdout }) => code === 0 && /^(\[\d\] )?well\n$/.test(stdout))
+}
+
+const REPORTS = [
+  / disagree on its collective number \d+: rank /,
+  // Ranks that all only receive end as a deadlock.
+  /likely cause: ranks? .* ha(s|ve) called .*, but rank/,
+  // A rank whose call needs no other rank may end first.
+  /next: let every rank call \w+\(\): rank \d has ended without it/,
+]
+
+export function runCareless(seed: number): Promise<string | undefined> {
+  const isWell = ({ code, stdout, stderr }: RunResult): boolean =>
+    code !== 0 && stdout === '' && REPORTS.some((report) => report.test(stderr))
+  return run('careless-program.js', seed, isWell)
+}
