@@ -3,7 +3,7 @@
  *
  * A job that the limits do not allow is refused with the number that it needs, before anything of it runs.
  */
-import { readdirSync } from 'node:fs'
+import { existsSync, readdirSync } from 'node:fs'
 import { availableParallelism, constants, hostname, networkInterfaces, userInfo } from 'node:os'
 import { join } from 'node:path'
 import { noDescriptorError } from '../descriptors.ts'
@@ -196,7 +196,8 @@ export function limitOf(text: string, name: string): number {
 
 /** The limits of this process's control groups and of those around them. Version 1 has a hierarchy for each kind of limit. */
 export function readGroupLimits(
-  read: (path: string) => string = readText,
+  // Most of these files are missing, and the errors would take milliseconds.
+  read = (path: string): string => (existsSync(path) ? readText(path) : ''),
 ): Record<'cores' | 'threads' | 'bytes', number> {
   const limits = { cores: Infinity, threads: Infinity, bytes: Infinity }
   for (const line of read('/proc/self/cgroup').split('\n')) {
