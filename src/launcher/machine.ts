@@ -100,6 +100,8 @@ export interface ProcessLimits {
   readonly openDescriptors: number
   /** Threads that this user may start. */
   readonly threads: number
+  /** Memory of the control group, as of a container or a job of Slurm. */
+  readonly bytes: number
 }
 
 export interface Demand {
@@ -122,8 +124,10 @@ const OF_NEIGHBOUR = 1
 const OF_CONNECTION = 3
 /** Threads of a Node process; of another one, at least one. */
 const THREADS = 11
+/** MiB that an idle rank of Node does not share with others. From Node 20 to 26, it takes 14 to 23. */
+const IDLE_MEMORY = 24
 
-/** Refuses a job that cannot start. Returns a warning if it fails as soon as every rank talks to every other. Pure. */
+/** Refuses a job that cannot start. Returns a warning if memory hardly suffices, or if it fails as soon as every rank talks to every other. Pure. */
 export function judge(demand: Demand, limits: ProcessLimits): string | undefined {
   const { near, far, ofNode, readers, hasFiles, sharesMemory } = demand
   const launcher = limits.openDescriptors + SPARE + near * (OF_RANK + (hasFiles ? 2 : 0)) + readers
@@ -140,6 +144,12 @@ export function judge(demand: Demand, limits: ProcessLimits): string | undefined
     throw new UsageError(
       `${near} ranks on this machine need ${threads} threads, and ${limits.threads} more are allowed: raise the ` +
         `limit of processes (ulimit -u, or pids.max of the control group), or start at most ${Math.floor((limits.threads * near) / threads)} here`,
+    )
+  const mebibytes = Math.floor(limits.bytes / 2 ** 20)
+  if (ofNode * IDLE_MEMORY > mebibytes)
+    return (
+      `${ofNode} ranks on this machine take up to ${ofNode * IDLE_MEMORY} MiB before any work, and their container or control group ` +
+      `has ${mebibytes} MiB: start fewer ranks, or raise that limit`
     )
   const neighbours = Math.max(0, near - 1) * (sharesMemory ? OF_NEIGHBOUR : OF_CONNECTION)
   const most = OF_PROGRAM + neighbours + far * OF_CONNECTION
@@ -182,10 +192,12 @@ function countGpus(): number {
 export function readLimits(): ProcessLimits {
   const text = readText('/proc/self/limits')
   const isRoot = process.getuid?.() === 0
+  const { threads, bytes } = readGroupLimits()
   return {
     descriptors: limitOf(text, 'Max open files'),
     openDescriptors: readOr([], () => readdirSync('/proc/self/fd')).length,
-    threads: Math.min(isRoot ? Infinity : limitOf(text, 'Max processes'), readGroupLimits().threads),
+    threads: Math.min(isRoot ? Infinity : limitOf(text, 'Max processes'), threads),
+    bytes,
   }
 }
 

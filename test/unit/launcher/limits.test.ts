@@ -2,7 +2,7 @@ import { expect } from 'chai'
 import { judge, limitOf, readGroupLimits, readLimits, type Demand } from '../../../src/launcher/machine.ts'
 
 const DEMAND: Demand = { near: 256, ofNode: 256, far: 0, readers: 1, hasFiles: false, sharesMemory: true }
-const LIMITS = { descriptors: 1024, openDescriptors: 22, threads: Infinity }
+const LIMITS = { descriptors: 1024, openDescriptors: 22, threads: Infinity, bytes: Infinity }
 
 /** Why a job cannot start; empty if it can. */
 function refusalOf(...question: Parameters<typeof judge>): string {
@@ -48,8 +48,15 @@ describe('limits', () => {
     expect(warning).to.include('all 399 others needs 1261 descriptors').and.include('ulimit -n 1261')
   })
 
+  it('warn of a rank for each core of a large machine in a small container', () => {
+    const container = { ...LIMITS, bytes: 2 ** 29 }
+    expect(judge({ ...DEMAND, near: 64, ofNode: 64 }, container)).to.match(/^64 ranks .* 1536 MiB .* has 512 MiB: /)
+    expect(judge({ ...DEMAND, near: 8, ofNode: 8 }, container)).to.equal(undefined)
+    expect(judge({ ...DEMAND, near: 64, ofNode: 0 }, container)).to.equal(undefined)
+  })
+
   it('ask nothing of this machine for ranks elsewhere', () => {
-    const none = { descriptors: 100, openDescriptors: 22, threads: 0 }
+    const none = { descriptors: 100, openDescriptors: 22, threads: 0, bytes: 0 }
     expect(judge({ ...DEMAND, near: 0, ofNode: 0, far: 1000, readers: 0 }, none)).to.equal(undefined)
   })
 

@@ -7,7 +7,7 @@ import { parseCommandLine } from '../../../src/launcher/options.ts'
 import { planJob } from '../../../src/launcher/plan.ts'
 import { UsageError } from '../../../src/launcher/option-table.ts'
 
-const limits = { descriptors: 1024, openDescriptors: 20, threads: Infinity }
+const limits = { descriptors: 1024, openDescriptors: 20, threads: Infinity, bytes: Infinity }
 const machine: Machine = { name: 'box', user: 'anna', addresses: [], parallelism: 2, cores: [0, 1], limits }
 
 describe('planJob', () => {
