@@ -14,7 +14,7 @@ import { makeDirectory } from '../directories.ts'
 import { pause } from '../globals.ts'
 import type { AgentMessage, RankMessage } from '../protocol/control.ts'
 import type { SavingOrder, StateOwner } from '../protocol/saving.ts'
-import { hostIdentity, readText, sendSignal } from './processes.ts'
+import { hostIdentity, readText, sendSignal, startTimeOf } from './processes.ts'
 
 /** Milliseconds between two signs that the job lives, without any until another job takes the directory, and between two looks. */
 const RENEWAL = 5000
@@ -26,7 +26,9 @@ const LENGTH = 511
 /** The first lines of the locks of a new job. */
 export function describeOwner(): string {
   const { pid } = process
-  return [`process ${pid} on ${hostname()}`, randomUUID(), hostIdentity(), `${pid} ${startTimeOf(pid)}`, ''].join('\n')
+  return [`process ${pid} on ${hostname()}`, randomUUID(), hostIdentity(), `${pid} ${startTimeOf(pid) ?? ''}`, ''].join(
+    '\n',
+  )
 }
 
 export class StateLock {
@@ -117,15 +119,9 @@ function ownerOf(text: string): { readonly name: string; readonly isAlive: boole
   const [name = '', , host, identity = ''] = text.split('\n')
   const [pid = '0', start = ''] = identity.split(' ')
   // Signal 0 fails for a process of another user.
-  const isAlive = start === '' ? sendSignal(Number(pid), 0) : startTimeOf(Number(pid)) === start
+  const isAlive = start === '' ? sendSignal(Number(pid), 0) : startTimeOf(Number(pid)) === Number(start)
   // undefined: its process is on another host.
   return { name, isAlive: host === hostIdentity() ? isAlive : undefined }
-}
-
-/** When the process has started, in ticks of the system. Empty if that is not known. */
-function startTimeOf(pid: number): string {
-  const fields = readText(`/proc/${pid}/stat`).replace(/^.*\) /s, '')
-  return fields.split(' ')[19] ?? ''
 }
 
 function tryToCreate(path: string, text: string): boolean {

@@ -32,11 +32,20 @@ interface ProcessStatus {
   readonly hasEnvironment: boolean
 }
 
+/** pid (name) state parent group session terminal foreground …, see proc(5), from the state on. The name may contain anything. */
+function fieldsOf(pid: number | 'self', count?: number): string[] {
+  const text = readText(`/proc/${pid}/stat`)
+  return text.slice(text.lastIndexOf(')') + 2).split(' ', count)
+}
+
+/** In ticks since the start of the host; undefined if that is not known. */
+export function startTimeOf(pid: number | 'self'): number | undefined {
+  const ticks = fieldsOf(pid, 20)[19]
+  return ticks === undefined ? undefined : Number(ticks)
+}
+
 export function processStatusOf(pid: number | 'self'): ProcessStatus {
-  // pid (name) state parent group session terminal foreground …, see proc(5); the name may contain anything
-  const fields = readText(`/proc/${pid}/stat`)
-    .replace(/^.*\) /s, '')
-    .split(' ')
+  const fields = fieldsOf(pid)
   const [state = '', , group = '', , terminal = '0', foreground = ''] = fields
   const [memory = 0, code = 0, start = 0, end = 0] = [20, 23, 47, 48].map((index) => Number(fields[index]))
   return {

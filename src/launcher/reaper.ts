@@ -13,7 +13,7 @@ import type { ChildProcess } from 'node:child_process'
 import { MpiError, readOr } from '../errors.ts'
 import { nextTurn, ownRandom, pause } from '../globals.ts'
 import { createWindowsDirectory, isWindows } from '../protocol/windows.ts'
-import { processIds, processStatusOf, sendSignal } from './processes.ts'
+import { processIds, processStatusOf, sendSignal, startTimeOf } from './processes.ts'
 import { spawnShell } from './spawn.ts'
 
 /** A program for Node: kills the processes of a job. It looks several times, because they may start others meanwhile. */
@@ -99,13 +99,16 @@ export class Reaper {
    */
   async killStragglers(): Promise<void> {
     const known = new Map<number, Standing>()
+    const shell = this.#shell?.exitCode === null && this.#shell.signalCode === null ? this.#shell.pid : undefined
+    // The shell is the first process of the job.
+    const begun = startTimeOf(shell ?? 'self') ?? 0
     let pids = processIds()
     let spareLists = SPARE_LISTS
     let deadline: number | undefined
     while (pids.length > 0 && performance.now() < (deadline ?? Infinity)) {
       for (const [index, pid] of pids.entries()) {
         if ((index + 1) % READ_AT_ONCE === 0) await nextTurn()
-        const standing = known.get(pid) === 'member' ? standingOfKilled(pid) : standingOf(pid, this.#path)
+        const standing = known.get(pid) === 'member' ? standingOfKilled(pid) : standingOf(pid, this.#path, begun)
         if (standing === 'member') sendSignal(pid, 'SIGKILL')
         known.set(pid, standing)
       }
@@ -139,8 +142,10 @@ export class Reaper {
 /** How a process stands to a job. While it is `starting` a program, its environment cannot be read. One that has no environment counts as `ended`. */
 type Standing = 'member' | 'other' | 'starting' | 'ended'
 
-function standingOf(pid: number, directory: string): Standing {
-  if (pid === process.pid) return 'other'
+/** @param begun no process of the job has started earlier */
+function standingOf(pid: number, directory: string, begun: number): Standing {
+  // To read an environment takes a lock of its process, which may hang on a lost file system.
+  if (pid === process.pid || (startTimeOf(pid) ?? begun) < begun) return 'other'
   try {
     const variables = readFileSync(`/proc/${pid}/environ`, 'utf8')
     if (variables !== '') return `\0${variables}`.includes(`\0ZMPI_JOB_DIR=${directory}\0`) ? 'member' : 'other'

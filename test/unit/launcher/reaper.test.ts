@@ -1,9 +1,12 @@
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
+import { setTimeout as pause } from 'node:timers/promises'
 import { expect } from 'chai'
 import { processStatusOf, sendSignal, within } from '../../../src/launcher/processes.ts'
-import { createJobDirectory } from '../../../src/launcher/reaper.ts'
+import { createJobDirectory, Reaper } from '../../../src/launcher/reaper.ts'
 
 /** A shell that starts itself again and again. Each time, its environment is empty for a moment. */
 const RESTLESS = 'exec /bin/sh -c "$0" "$0"'
@@ -47,6 +50,21 @@ describe('the end of a job', () => {
     }
     reaper.close()
   }).timeout(120_000)
+
+  it('does not look into the environment of a process that is older than the job @more', async () => {
+    const path = join(tmpdir(), `zmpi-older-${process.pid}`)
+    const start = (): number => spawn('sleep', ['20'], { env: { ...process.env, ZMPI_JOB_DIR: path } }).pid as number
+    const older = start()
+    // Linux counts the start of a process in steps of 10 ms.
+    await pause(30)
+    const reaper = new Reaper(path, 'file')
+    const younger = start()
+    await reaper.killStragglers()
+    reaper.close()
+    const alive = [older, younger].map((pid) => processStatusOf(pid).isAlive)
+    sendSignal(older, 'SIGKILL')
+    expect(alive).to.deep.equal([true, false])
+  })
 
   it('neither waits for other processes nor stops the event loop, on a host where many come and go @more', async () => {
     const { reaper } = createJobDirectory()
