@@ -26,9 +26,8 @@ const LENGTH = 511
 /** The first lines of the locks of a new job. */
 export function describeOwner(): string {
   const { pid } = process
-  return [`process ${pid} on ${hostname()}`, randomUUID(), hostIdentity(), `${pid} ${startTimeOf(pid) ?? ''}`, ''].join(
-    '\n',
-  )
+  const start = startTimeOf(pid) ?? ''
+  return [`process ${pid} on ${hostname()}`, randomUUID(), hostIdentity(), `${pid} ${start}`, ''].join('\n')
 }
 
 export class StateLock {

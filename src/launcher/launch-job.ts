@@ -113,6 +113,7 @@ async function runJob(request: LaunchRequest, runs: JobRuns, listen: Listen): Pr
       segment: typeof segment === 'string' ? '' : segment.path,
       joinsOutput: output.joinsStreams,
       isBackground: servers !== undefined,
+      isServing: servers !== undefined,
     }
     log.info(
       { ...facts, ...(plan.origin === undefined ? {} : { hosts: plan.origin, launcher: plan.launcher }) },
@@ -212,7 +213,7 @@ const START_LIMIT = 30
 /** Prepares the agents of several hosts. Their modules are loaded only now. */
 async function prepareFleet(
   { options, plan, environment, isEmbedded = false }: LaunchRequest,
-  { job, size, transport, logLevel, joinsOutput, isBackground = false }: Omit<JobFacts, 'network'>,
+  { job, size, transport, logLevel, joinsOutput, isServing = false, isBackground = false }: Omit<JobFacts, 'network'>,
   means: Pick<FleetOptions, 'createLocal' | 'reaper' | 'log' | 'warn'>,
 ): Promise<(events: AgentEvents) => Agent> {
   const { Fleet, LIBRARY } = await import('./remote/fleet.ts')
@@ -231,7 +232,7 @@ async function prepareFleet(
   if (wanted !== undefined && plan.placements.some(({ host }) => host.isLocal)) checkInterface(wanted)
   const starter = createStarter(plan.launcher, plan.network.sshArguments, environment)
   const startLimit = secondsOf('ZMPI_START_TIMEOUT', environment, START_LIMIT)
-  const common = { job, size, transport, logLevel, joinsOutput }
+  const common = { job, size, transport, logLevel, joinsOutput, isServing }
   const script = { ...common, bindTo, gpusPerRank, interface: wanted, ports, applications, digests }
   return (events) =>
     new Fleet({ starter, startLimit, script, isInsecure, lease, isBackground, isEmbedded, ...means }, events)

@@ -43,6 +43,8 @@ export interface JobFacts extends Pick<
 > {
   /** The ranks do not keep this process alive. */
   readonly isBackground?: boolean
+  /** The ranks serve a program, and the job may outlive one of them by weeks. So all that a rank has started ends with that rank. */
+  readonly isServing?: boolean
   /** How ranks reach those of other hosts. Undefined if there are no other hosts. */
   readonly network: Network | undefined
   /** Stdout and stderr of a rank share a pipe, because the launcher writes both to the same place. */
@@ -78,6 +80,9 @@ export class LocalAgent implements Agent {
   /** Listens at `ZMPI_CONTROL_PATH`. */
   #server: Server | undefined
   readonly #stateLock = new StateLock()
+  /** Ranks whose processes in other sessions are still to be killed, and the search that is under way. */
+  readonly #unswept: number[] = []
+  #search = Promise.resolve()
   /** By other hosts, see `#checkRoute`. */
   readonly #routes = new Map<string, Socket>()
 
@@ -279,6 +284,7 @@ export class LocalAgent implements Agent {
     this.#ranks.delete(rank)
     if (this.#ranks.size === 0) this.#server?.close()
     this.#reaper.release(group)
+    if (this.#facts.isServing === true) this.#killStragglers(rank)
     await Promise.all(closed)
     for (const timer of timers) clearInterval(timer)
     this.#events.onGone(rank)
@@ -289,6 +295,14 @@ export class LocalAgent implements Agent {
     const leavesTime = (): boolean => this.#ending !== undefined && this.#ending !== 'SIGKILL'
     while (leavesTime() && isGroupAlive(group)) await new Promise((resolve) => setTimeout(resolve, CHECK_GROUP))
     sendSignal(-group, 'SIGKILL')
+  }
+
+  /** One search serves all ranks that have ended meanwhile. After the last rank, the end of the job does that. */
+  #killStragglers(rank: number): void {
+    this.#unswept.push(rank)
+    this.#search = this.#search.then(async () => {
+      if (this.#unswept.length > 0 && this.#ranks.size > 0) await this.#reaper.killStragglers(this.#unswept.splice(0))
+    })
   }
 
   /** Node gets no event when a process is stopped, so this reads their states. Without /proc it finds none. */

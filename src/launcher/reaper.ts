@@ -94,10 +94,14 @@ export class Reaper {
   }
 
   /**
-   * After the end of all ranks: kills what they have started in other sessions, and resolves when it is dead. A host may have thousands of
-   * other processes. So each is read once, and the event loop goes on meanwhile: the program of a pool serves requests.
+   * Kills what ranks that have ended have started in other sessions, and resolves when it is dead. A host may have thousands of other
+   * processes. So each is read once, and the event loop goes on meanwhile: the program of a pool serves requests.
+   * @param ranks without them, all have ended
    */
-  async killStragglers(): Promise<void> {
+  async killStragglers(ranks?: readonly number[]): Promise<void> {
+    const isMember = (variables: string): boolean =>
+      variables.includes(`\0ZMPI_JOB_DIR=${this.#path}\0`) &&
+      (ranks?.some((rank) => variables.includes(`\0ZMPI_RANK=${rank}\0`)) ?? true)
     const known = new Map<number, Standing>()
     const shell = this.#shell?.exitCode === null && this.#shell.signalCode === null ? this.#shell.pid : undefined
     // The shell is the first process of the job.
@@ -108,7 +112,7 @@ export class Reaper {
     while (pids.length > 0 && performance.now() < (deadline ?? Infinity)) {
       for (const [index, pid] of pids.entries()) {
         if ((index + 1) % READ_AT_ONCE === 0) await nextTurn()
-        const standing = known.get(pid) === 'member' ? standingOfKilled(pid) : standingOf(pid, this.#path, begun)
+        const standing = known.get(pid) === 'member' ? standingOfKilled(pid) : standingOf(pid, begun, isMember)
         if (standing === 'member') sendSignal(pid, 'SIGKILL')
         known.set(pid, standing)
       }
@@ -143,12 +147,12 @@ export class Reaper {
 type Standing = 'member' | 'other' | 'starting' | 'ended'
 
 /** @param begun no process of the job has started earlier */
-function standingOf(pid: number, directory: string, begun: number): Standing {
+function standingOf(pid: number, begun: number, isMember: (variables: string) => boolean): Standing {
   // To read an environment takes a lock of its process, which may hang on a lost file system.
   if (pid === process.pid || (startTimeOf(pid) ?? begun) < begun) return 'other'
   try {
     const variables = readFileSync(`/proc/${pid}/environ`, 'utf8')
-    if (variables !== '') return `\0${variables}`.includes(`\0ZMPI_JOB_DIR=${directory}\0`) ? 'member' : 'other'
+    if (variables !== '') return isMember(`\0${variables}`) ? 'member' : 'other'
   } catch (error) {
     return ['ENOENT', 'ESRCH'].includes((error as NodeJS.ErrnoException).code ?? '') ? 'ended' : 'other'
   }

@@ -45,6 +45,7 @@ export interface HostScript extends Pick<RankEnvironment, 'job' | 'size' | 'tran
   readonly ports: string | undefined
   /** See JobFacts. */
   readonly joinsOutput: boolean
+  readonly isServing: boolean
   /** For the packets of ranks; undefined when all of them are on this host. */
   readonly keys: Protection | undefined
   readonly lease: number

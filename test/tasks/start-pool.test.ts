@@ -125,6 +125,7 @@ describe('a pool that a program starts', function () {
     'tries again when the module did not load @more',
     'gives the error that has ended a rank as the cause @more',
     'says that the heap of a rank was full @more',
+    'ends a detached process with the rank that has started it @more',
     'says why the job of a rank has failed @more',
     'replaces a rank that crashes while Node waits for a read of a file @more',
     'gives a new rank the variables that the program has by then @more',

@@ -8,6 +8,7 @@ import os, { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import { startPool, type PoolSettings, type StartedPool } from 'zmpi/pool'
+import { processStatusOf } from '../../../src/launcher/processes.ts'
 import { checkChangedArguments } from './changed-arguments.ts'
 
 type Pool = StartedPool<typeof import('./server-tasks.ts')>
@@ -320,6 +321,20 @@ const rules: Record<string, () => Promise<void>> = {
       await survive()
       equal(await causeOf(exit(), 'ERR_RANK_FAILED'), undefined)
       deepEqual([pool.state.done, pool.state.failed], [1, 4])
+    }
+  },
+
+  async 'ends a detached process with the rank that has started it'() {
+    const isAlive = (pid: number): boolean => processStatusOf(pid).isAlive
+    for (const where of [{ oversubscribe: true }, { launcher: 'local', hosts: 'other:2' }] as const) {
+      const url = new URL('leaking-tasks.js', import.meta.url)
+      await using pool = await startPool<typeof import('./leaking-tasks.ts')>(url, { ranks: 2, ...where })
+      const file = join(tmpdir(), 'browsers')
+      const [dying, other] = await Promise.all([pool.tasks.startBrowser(file), pool.tasks.startBrowser(file)])
+      rmSync(file)
+      process.kill(dying.rank, 'SIGKILL')
+      await until(() => !isAlive(dying.browser) && pool.state.ready === 2)
+      ok(isAlive(other.browser) && isAlive(other.rank))
     }
   },
 
