@@ -4,7 +4,7 @@
  * are closed. If the agent's own process dies, the reaper does the rest.
  */
 import type { ChildProcess } from 'node:child_process'
-import { writeFileSync } from 'node:fs'
+import { readlinkSync, writeFileSync } from 'node:fs'
 import { connect, type Server, type Socket } from 'node:net'
 import { availableParallelism, totalmem } from 'node:os'
 import { Readable } from 'node:stream'
@@ -351,7 +351,9 @@ class KillOrder {
 
   #needed(): number {
     const own = Number.parseInt(readText('/proc/self/oom_score_adj'))
-    if (!(own > NEVER_KILLED)) return NEVER_KILLED
+    // After `unshare --pid`, /proc may still be that of the host, where the number of a rank means another process.
+    const isOwnProc = readOr('', () => readlinkSync('/proc/self')) === String(process.pid)
+    if (!isOwnProc || !(own > NEVER_KILLED)) return NEVER_KILLED
     const share = readOr(0, () => process.memoryUsage.rss()) / this.#bytes
     return Math.min(own + Math.ceil(KILLED_FIRST * share), KILLED_FIRST)
   }

@@ -14,11 +14,11 @@ const RESTLESS = 'exec /bin/sh -c "$0" "$0"'
 const ROUNDS = 300
 /** Each shell starts the next one and ends. */
 const DAEMON = '( (sleep 20 &) & ) &'
-/** Processes that stay, and others that come and go. */
+/** Processes that stay, and others that come and go. After SIGTERM, the shell collects them. */
 const BUSY_HOST = `
 for _ in $(seq 2000); do sleep 100 & done
 for _ in 1 2 3 4; do while :; do sleep 0.01; done & done
-sleep 0.01; echo; wait`
+trap wait TERM; sleep 0.01; echo; wait`
 
 function cpuSeconds(): number {
   const { user, system } = process.cpuUsage()
@@ -82,7 +82,8 @@ describe('the end of a job', () => {
       const steps = times.slice(1).map((time, index) => time - (times[index] as number))
       expect(Math.max(...steps), 'the longest turn').to.be.below(steps.reduce((sum, step) => sum + step) / 2)
     } finally {
-      sendSignal(-(others.pid as number), 'SIGKILL')
+      sendSignal(-(others.pid as number), 'SIGTERM')
+      await once(others, 'exit')
       reaper.close()
     }
   }).timeout(120_000)
