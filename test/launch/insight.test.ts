@@ -34,7 +34,7 @@ describe('--stats and --trace', () => {
 
   it('name the rank that is late @more', async () => {
     const { stderr } = await zmpirun(['-n', '2', '--stats', program('late-rank.mjs')])
-    expect(stderr).to.match(/allreduce at late-rank\.mjs:7: rank 0 comes [\d.]+ ms late to allreduce/)
+    expect(stderr, stderr).to.match(/allreduce at late-rank\.mjs:9: rank 0 comes [\d.]+ ms late to allreduce/)
   })
 
   it('name the rank that is late to make a communicator or a lock, and the wait for that lock @more', async () => {
