@@ -19,4 +19,6 @@ ok(read(first, 'oom_score_adj') < 1000, 'the rank would also die before any othe
 process.kill(first, 'SIGKILL')
 await rejects(tasks.exit(), { code: 'ERR_RANK_FAILED' })
 ok(diesFirst(await tasks.pid()))
-process.stdout.write(cache.length > 0 ? 'done\n' : '')
+// This use keeps the cache from the garbage collector until here.
+ok(cache.length > 0)
+process.stdout.write('done\n')
