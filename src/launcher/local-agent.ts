@@ -17,6 +17,7 @@ import { loadNative } from '../transport/native.ts'
 import type { Agent, AgentEvents, RankStart } from './agent.ts'
 import { StateLock } from './claims.ts'
 import { readGroupLimits } from './machine.ts'
+import type { Child, Exit } from './posix-spawn.ts'
 import { isGroupAlive, readText, sendSignal, processStatusOf, within } from './processes.ts'
 import type { Reaper } from './reaper.ts'
 import { hostOf, portOf } from './remote/addresses.ts'
@@ -52,7 +53,7 @@ export interface JobFacts extends Pick<
 }
 
 interface LocalRank {
-  readonly process: ChildProcess
+  readonly process: Child
   /** Node runs our `bootstrap/preload` in it. */
   readonly isPreloaded: boolean
   readonly group: number
@@ -153,7 +154,7 @@ export class LocalAgent implements Agent {
   }
 
   #signalRank({ process: leader, isPreloaded, group, ...rank }: LocalRank, signal: NodeJS.Signals): void {
-    if (isWindows) return signalWindows(leader, signal, () => rank.isConnected && rank.control.stop())
+    if (isWindows) return signalWindows(leader as ChildProcess, signal, () => rank.isConnected && rank.control.stop())
     // SIGUSR1 opens the debugger of a Node process that has no handler. A preloaded rank has one, but its children may not.
     const isForGroup = signal !== 'SIGUSR1' || !isPreloaded
     if (isForGroup && sendSignal(-group, signal)) return
@@ -216,7 +217,7 @@ export class LocalAgent implements Agent {
     const { pid } = child
     if (pid === undefined) {
       for (const stream of [stdin, stdout, stderr]) stream?.destroy()
-      child.once('error', (error) => this.#events.onUnstartable(rank, error))
+      child.once('error', (error: Error) => this.#events.onUnstartable(rank, error))
       return
     }
     this.#reaper.guard(pid)
@@ -272,9 +273,7 @@ export class LocalAgent implements Agent {
   async #watch(rank: number, local: LocalRank, outputs: readonly Socket[]): Promise<void> {
     const { process: child, group } = local
     const closed = outputs.map((stream) => new Promise((resolve) => stream.once('close', resolve)))
-    const [code, signal] = await new Promise<[number | null, NodeJS.Signals | null]>((resolve) =>
-      child.once('exit', (...end) => resolve(end)),
-    )
+    const [code, signal] = await new Promise<Exit>((resolve) => child.once('exit', (...end: Exit) => resolve(end)))
     const swept = this.#sweep(group)
     const timers = outputs.map(closeWhenSilent)
     await within(SILENCE, local.control.closed)
@@ -334,7 +333,7 @@ class KillOrder {
   /** For `oom_score_adj`, in thousandths of the memory. */
   #adjustment = this.#needed()
 
-  add(child: ChildProcess): void {
+  add(child: Child): void {
     const path = `/proc/${child.pid}/oom_score_adj`
     // The number of a process that has ended may belong to another one. A rank may have chosen a higher value itself.
     if ((child.exitCode ?? child.signalCode) === null && Number.parseInt(readText(path)) < this.#adjustment)
@@ -342,7 +341,7 @@ class KillOrder {
   }
 
   /** This process may have grown. */
-  update(children: readonly ChildProcess[]): void {
+  update(children: readonly Child[]): void {
     const needed = this.#needed()
     if (needed <= this.#adjustment) return
     this.#adjustment = needed

@@ -9,10 +9,10 @@ import { lstatSync, mkdirSync, readFileSync, rmSync } from 'node:fs'
 import type { Socket } from 'node:net'
 import { tmpdir } from 'node:os'
 import { resolve } from 'node:path'
-import type { ChildProcess } from 'node:child_process'
 import { MpiError, readOr } from '../errors.ts'
 import { nextTurn, ownRandom, pause } from '../globals.ts'
 import { createWindowsDirectory, isWindows } from '../protocol/windows.ts'
+import type { Child } from './posix-spawn.ts'
 import { processIds, processStatusOf, sendSignal, startTimeOf } from './processes.ts'
 import { spawnShell } from './spawn.ts'
 
@@ -63,7 +63,7 @@ const SPARE_LISTS = 4
 export class Reaper {
   readonly #path: string
   readonly #isTree: boolean
-  readonly #shell: ChildProcess | undefined
+  readonly #shell: Child | undefined
   readonly #input: Socket | undefined
 
   /** @param path is removed at the end, or when this process dies. If the user has named it as a `file`, a directory stays */
@@ -74,7 +74,7 @@ export class Reaper {
     this.#shell = spawnShell(SCRIPT, [path, this.#isTree ? '-rf' : '-f', process.execPath])
     // Without a shell, ranks still end when their control channels close.
     this.#shell.on('error', () => {})
-    this.#input = this.#shell.stdin as Socket
+    this.#input = this.#shell.stdio[0] as Socket
     this.#input.on('error', () => {}).unref()
   }
 

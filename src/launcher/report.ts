@@ -579,6 +579,9 @@ export function adviceAfterExit(
   // Node has printed the line that awaits since version 22.
   if (code === 13 && NODE_COMMAND.test(command) && (lines.length === 0 || lines.at(-1)?.trim() === '^'))
     return 'a script of Node ends so when it awaits a promise that nothing will settle'
+  const signal = (code ?? 0) - 128
+  if (signal >= 34 && signal <= 64)
+    return `unless the program exits so itself, the real-time signal ${signal} has killed it`
   if (lines.length > 0) return '--output DIR keeps all that each rank prints'
   return NODE_COMMAND.test(command)
     ? `it printed no error: look for process.exit(${code}) or process.exitCode in the program`

@@ -3,7 +3,6 @@
  * No other module of the launcher uses `node:child_process`.
  */
 import { execFile, execFileSync, spawn } from 'node:child_process'
-import type { ChildProcess, ChildProcessWithoutNullStreams, SpawnOptions } from 'node:child_process'
 import { closeSync, constants, openSync, readdirSync, rmSync } from 'node:fs'
 import { Socket } from 'node:net'
 import { join } from 'node:path'
@@ -16,6 +15,7 @@ import { ownFile } from '../package.ts'
 import { spawnCall } from '../protocol/windows.ts'
 import { loadNative, type Native } from '../transport/native.ts'
 import type { RankStart } from './agent.ts'
+import { posixSpawn, type Child, type StartOptions } from './posix-spawn.ts'
 
 /** The descriptor at which a rank finds its control channel. */
 export const CONTROL_FD = 3
@@ -38,7 +38,7 @@ interface ProcessStart extends Pick<RankStart, 'command' | 'environment' | 'work
 
 interface StartedRank {
   /** If the start has failed, its `pid` is undefined and an `error` event follows. */
-  readonly child: ChildProcess
+  readonly child: Child
   readonly stdin: Socket | undefined
   readonly stdout: Socket
   /** Undefined if stdout carries it too. */
@@ -81,9 +81,9 @@ export function spawnRank(start: ProcessStart): StartedRank | Error {
     })
     return {
       child,
-      stdin: stdin === undefined ? ((child.stdin as Socket | null) ?? undefined) : writerTo(child, stdin),
-      stdout: stdout === undefined ? (child.stdout as Socket) : readerOf(stdout),
-      stderr: isJoined ? undefined : stderr === undefined ? (child.stderr as Socket) : readerOf(stderr),
+      stdin: stdin === undefined ? ((child.stdio[0] as Socket | null) ?? undefined) : writerTo(child, stdin),
+      stdout: stdout === undefined ? (child.stdio[1] as Socket) : readerOf(stdout),
+      stderr: isJoined ? undefined : stderr === undefined ? (child.stdio[2] as Socket) : readerOf(stderr),
       control: child.stdio[CONTROL_FD] as Socket,
     }
   } catch (error) {
@@ -103,14 +103,10 @@ const FOR_START = 3
  * Like `spawn`, but throws if too few descriptors are free, as in a server under overload. Node would return a process without streams,
  * emit the error later, and never close the pipes that it has made so far.
  */
-function startProcess(
-  file: string,
-  words: readonly string[],
-  options: SpawnOptions & { stdio: unknown[] },
-): ChildProcess {
+function startProcess(file: string, words: readonly string[], options: StartOptions): Child {
   const pipes = options.stdio.filter((stream) => stream === 'pipe').length
   checkDescriptors(2 * pipes + FOR_START, 'to start ranks with')
-  const child = spawn(file, words, options)
+  const child = posixSpawn(file, words, options) ?? spawn(file, words, options)
   if (child.stdio !== undefined) return child
   // Another thread has taken the descriptors meanwhile.
   child.on('error', () => {})
@@ -176,7 +172,7 @@ function readerOf({ readEnd }: Pipe): Socket {
 }
 
 /** Closes when the rank has ended, as the streams of a ChildProcess do. */
-function writerTo(child: ChildProcess, { writeEnd }: Pipe): Socket {
+function writerTo(child: Child, { writeEnd }: Pipe): Socket {
   const writer = new Socket({ fd: writeEnd, readable: false, writable: true })
   // To end a pipe is to close it, where a socket would be shut down.
   writer.once('finish', () => writer.destroy())
@@ -211,7 +207,7 @@ export function trimCodeCache(environment: NodeJS.ProcessEnv): void {
 }
 
 /** Starts a shell script in a session of its own, where no signal of a terminal reaches it. It reads stdin. */
-export function spawnShell(script: string, words: readonly string[]): ChildProcess {
+export function spawnShell(script: string, words: readonly string[]): Child {
   const child = startProcess('/bin/sh', ['-c', script, 'zmpi-reaper', ...words], {
     cwd: '/',
     // If this process is itself part of a rank, that rank's job must not kill the shell.
@@ -227,9 +223,8 @@ export function spawnShell(script: string, words: readonly string[]): ChildProce
 export function spawnStarter(
   [file = '', ...words]: readonly string[],
   environment: NodeJS.ProcessEnv = process.env,
-): ChildProcessWithoutNullStreams {
-  const child = startProcess(file, words, { env: environment, detached: true, stdio: ['pipe', 'pipe', 'pipe'] })
-  return child as ChildProcessWithoutNullStreams
+): Child {
+  return startProcess(file, words, { env: environment, detached: true, stdio: ['pipe', 'pipe', 'pipe'] })
 }
 
 /** Returns the output of a command. Rejects if it cannot be run, fails, or takes longer than `seconds`. */

@@ -31,6 +31,12 @@ describe('exit status of zmpirun', () => {
       expect(stderr).to.match(new RegExp(`rank 1 on \\S+ \\(pid \\d+\\) was killed by ${signal}`))
     })
 
+  it('is not 0 for a rank killed by a real-time signal, for which Node has no name @more', async () => {
+    const { code, stderr } = await zmpirun(['-n', '1', 'sh', '-c', 'kill -40 $$'])
+    expect(code).to.equal(168)
+    expect(stderr).to.include('the real-time signal 40 has killed it')
+  })
+
   it('tells one failure although several ranks fail @more', async () => {
     const { code, stderr } = await zmpirun(exit('4', '4', '4', '4'))
     expect(code).to.equal(4)

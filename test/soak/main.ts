@@ -58,8 +58,6 @@ const random = new Random(Number(values.seed))
 const say = (line: string): void => void process.stdout.write(`${line}\n`)
 say(`${minutes} minutes, concurrency ${concurrency}, seed ${values.seed}`)
 
-// So it takes little time to use them up.
-execFileSync('prlimit', [`--pid=${process.pid}`, `--nofile=${200 + 4 * CLIENTS * concurrency}:`])
 /** The descriptors that the soak keeps from the server. */
 const taken: number[] = []
 
@@ -69,6 +67,8 @@ const pool = await startPool<typeof import('./tasks.ts')>(new URL('tasks.js', im
   ...{ ranks: RANKS, oversubscribe: true, output: 'capture', environment: { SOAK_REFUSES: refusing } },
   ...{ concurrency, queueLimit: 8, tasksPerRank: 2000, memoryPerRank: 250 },
 })
+// So it takes little time to use them up. With such a limit from its start on, the pool would start ranks otherwise than in most servers.
+execFileSync('prlimit', [`--pid=${process.pid}`, `--nofile=${200 + 4 * CLIENTS * concurrency}:`])
 
 /** Requests, those that the server has passed on, and second answers. */
 const counts = { asked: 0, called: 0, twice: 0 }

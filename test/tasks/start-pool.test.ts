@@ -197,6 +197,17 @@ describe('a pool that a program starts', function () {
       expect(stdout).to.equal('done\n')
     })
 
+  for (const check of ['replaces a rank later', 'replaces a rank of another host later'])
+    it(`without a free descriptor of a high limit, ${check} @more`, async () => {
+      const { stdout } = await inShell('ulimit -n 4100; exec timeout 120 "$@"', 'no-descriptors.js', check)
+      expect(stdout).to.equal('done\n')
+    })
+
+  it('starts and replaces ranks without a fork of its program, which would stop a large one @more', async () => {
+    const { stdout } = await inShell('exec timeout 60 "$@"', 'no-fork.js', '')
+    expect(stdout).to.equal('done\n')
+  })
+
   it('without a free descriptor, passes the error on in the pool of a job @more', async () => {
     const words = ['-n', '2', program('no-descriptors.js'), 'passes the error on in the pool of a job']
     const { code, stdout, stderr } = await zmpirun(words, { within: ['sh', '-c', 'ulimit -n 256; exec "$@"', 'sh'] })

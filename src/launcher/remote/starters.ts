@@ -97,26 +97,27 @@ export class Start {
   /** @param line its input, which stays open */
   constructor(command: readonly string[], environment: NodeJS.ProcessEnv | undefined, line: string, reaper: Reaper) {
     const child = spawnStarter(command, environment)
+    const [stdin, stdout, stderr] = child.stdio as [Socket, Socket, Socket]
     // While agents are awaited, their connections keep this process alive.
-    for (const handle of [child, child.stdin, child.stdout, child.stderr]) (handle as Socket).unref()
+    for (const handle of [child, stdin, stdout, stderr]) handle.unref()
     const { pid } = child
     this.#group = pid
     if (pid !== undefined) reaper.guard(pid)
-    child.stdin.on('error', () => {})
-    child.stdin.write(`${line}\n`)
+    stdin.on('error', () => {})
+    stdin.write(`${line}\n`)
     this.ended = new Promise((resolve) => {
       const hear = (bytes: Buffer): void => {
         this.#output = (this.#output + bytes.toString()).slice(-KEPT)
         const whole = this.#output.split('\n').slice(0, -1)
         if (whole.some((text) => BLAME.test(text))) resolve({ code: 1, signal: undefined })
       }
-      child.stdout.on('data', hear)
-      child.stderr.on('data', hear)
+      stdout.on('data', hear)
+      stderr.on('data', hear)
       child.once('error', (error: NodeJS.ErrnoException) => {
         this.#output = error.code === 'ENOENT' ? `${command[0]} is not in PATH` : error.message
         resolve({ code: 127, signal: undefined })
       })
-      child.once('exit', (code, signal) => {
+      child.once('exit', (code: number | null, signal: NodeJS.Signals | null) => {
         this.#group = undefined
         if (pid !== undefined) reaper.release(pid)
         // Output may be held open by others; what the command said itself is there by then.
