@@ -49,8 +49,8 @@ const NEW_SESSION = 0x80
 const [ATTRIBUTES, ACTIONS, ALL_SIGNALS, NO_SIGNALS, RESULTS, NO_FILE, END] = [0, 512, 640, 768, 896, 904, 920]
 /** Each child costs one descriptor more than with Node. Up to this limit of descriptors, a job may need all of them for its ranks. */
 const LOW_LIMIT = 4096
-/** Milliseconds between two checks for a child whose descriptor does not tell when it has ended. */
-const CHECK = 20
+/** Milliseconds between two checks whether a child has ended: at least, and at most. */
+const [SOON, RARELY] = [1, 1000]
 
 type Libc = ReturnType<typeof bind>
 
@@ -168,15 +168,17 @@ function writeLists(native: Native, lists: readonly (readonly string[])[]) {
   return { bytes, lists: places.map(({ list }) => list), starts: places.map(({ start }) => start) }
 }
 
+/**
+ * A descriptor tells when the process has ended, but only while the process keeps this one alive: koffi aborts if it calls back while Node
+ * ends. Otherwise a timer checks, and does so at once when a socket of the process has closed.
+ */
 class SpawnedChild extends EventEmitter implements Child {
   readonly pid: number
   readonly stdio: readonly (Socket | undefined)[]
   exitCode: number | null = null
   signalCode: NodeJS.Signals | null = null
   readonly #libc: Libc
-  /** Becomes readable when the process has ended. */
-  readonly #descriptor: number
-  #watch: DescriptorWatch | undefined
+  #watched: { readonly descriptor: number; readonly watch: DescriptorWatch } | undefined
   #timer: NodeJS.Timeout | undefined
   /** It keeps this process alive. */
   #isHeld = true
@@ -186,33 +188,40 @@ class SpawnedChild extends EventEmitter implements Child {
     this.pid = pid
     this.stdio = stdio
     this.#libc = libc
-    this.#descriptor = libc.openProcess(pid)
+    for (const socket of stdio) socket?.once('close', () => this.#timer && this.#check(SOON))
+    const descriptor = libc.openProcess(pid)
     // Another thread may have taken the last descriptor.
-    if (this.#descriptor < 0) this.#checkLater()
-    else this.#watch = libc.native.watch(this.#descriptor, () => this.#collect())
-    this.#watch?.ref()
+    if (descriptor < 0) this.#checkAfter(SOON)
+    else this.#watched = { descriptor, watch: libc.native.watch(descriptor, () => this.#check(SOON)) }
+    this.#watched?.watch.ref()
   }
 
   unref(): void {
     this.#isHeld = false
-    this.#watch?.unref()
+    if (this.#watched !== undefined) this.#checkAfter(RARELY)
     this.#timer?.unref()
   }
 
-  #checkLater(): void {
-    this.#timer = setTimeout(() => this.#collect(), CHECK)
+  #checkAfter(milliseconds: number): void {
+    this.#stopWaiting()
+    this.#timer = setTimeout(() => this.#check(Math.min(2 * milliseconds, RARELY)), milliseconds)
     if (!this.#isHeld) this.#timer.unref()
   }
 
-  #collect(): void {
-    const { native, memory, wait } = this.#libc
-    this.#watch?.close()
-    this.#watch = undefined
+  #stopWaiting(): void {
+    clearTimeout(this.#timer)
+    this.#watched?.watch.close()
+    if (this.#watched !== undefined) this.#libc.native.closeDescriptor(this.#watched.descriptor)
+    this.#timer = this.#watched = undefined
+  }
+
+  /** @param next milliseconds until the next check. One may follow the descriptor, too: a debugger learns of the end first */
+  #check(next: number): void {
+    const { memory, wait } = this.#libc
     // If other native code has collected the process, `wait` fails and leaves this status.
     memory.bytes.writeInt32LE(255 << 8, RESULTS)
-    // A debugger that traces the process learns of its end first.
-    if (wait(this.pid, memory.address + RESULTS, WNOHANG) === 0) return this.#checkLater()
-    if (this.#descriptor >= 0) native.closeDescriptor(this.#descriptor)
+    if (wait(this.pid, memory.address + RESULTS, WNOHANG) === 0) return this.#checkAfter(next)
+    this.#stopWaiting()
     const status = memory.bytes.readInt32LE(RESULTS)
     const signal = status & 0x7f
     const [name = null] = Object.entries(constants.signals).find(([, number]) => number === signal) ?? []

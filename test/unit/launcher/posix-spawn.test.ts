@@ -96,6 +96,28 @@ describe('a start without a fork', () => {
     expect([stdout, status]).to.deep.equal(['0\n', 0])
   })
 
+  it('lets the program end well just as a process ends that does not keep it alive @more', () => {
+    const { status, stderr } = run(`
+      import { readFileSync } from 'node:fs'
+      const child = posixSpawn('sleep', ['60'], options)
+      child.unref()
+      process.on('exit', () => {
+        process.kill(child.pid)
+        while (!readFileSync('/proc/' + child.pid + '/stat', 'utf8').includes(') Z'));
+      })`)
+    expect(status, stderr).to.equal(0)
+  })
+
+  it('reports the end of such a process, also if its child keeps its socket open @more', async () => {
+    const child = posixSpawn('/bin/sh', ['-c', 'cat <&3 & exit 3'], {
+      ...USUAL,
+      stdio: [...USUAL.stdio, 'pipe'],
+    }) as Child
+    child.unref()
+    expect(await once(child, 'exit')).to.deep.equal([3, null])
+    ;(child.stdio[3] as Socket).destroy()
+  })
+
   it('reports the end of a process for which no descriptor was left @more', () => {
     const { stdout } = run(`
       import { spawnSync } from 'node:child_process'
