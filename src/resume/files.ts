@@ -86,8 +86,8 @@ export function describePart(path: string): Description | undefined {
   return withPart(path, (_, description) => description)
 }
 
-/** Reads a part into new memory. See `describePart`. */
-export function readStatePart(path: string): Content | undefined {
+/** Reads a part into new memory. See `describePart`. An array that is not kept is only checked. */
+export function readStatePart(path: string, isKept: (name: string) => boolean = () => true): Content | undefined {
   return withPart(path, (file, description, start, checksum) => {
     const { arrays, rest } = description
     let position = 0
@@ -102,17 +102,41 @@ export function readStatePart(path: string): Content | undefined {
       }
     }
     const content: Content['arrays'] = new Map()
-    for (const { name, type, length, offset } of arrays) {
-      read(Buffer.alloc(offset - position))
+    const skipped = Buffer.allocUnsafe(CHUNK)
+    const skipTo = (offset: number): void => {
+      for (let left = offset - position; left > 0; left -= CHUNK) read(skipped.subarray(0, left))
+    }
+    for (const { name, type, length, offset } of arrays.filter((array) => isKept(array.name))) {
+      skipTo(offset)
       const array = createArray(type, length)
       read(new Uint8Array(array.buffer))
       content.set(name, array)
     }
-    read(Buffer.alloc(rest[0] - position))
+    skipTo(rest[0])
     const bytes = Buffer.alloc(rest[1] - rest[0])
     read(bytes)
     return sum === checksum ? { description, arrays: content, rest: bytes } : undefined
   })
+}
+
+/** Reads elements of an array from a part that `readStatePart` has checked. */
+export function readElements(path: string, { type, offset }: StoredArray, first: number, length: number): TypedArray {
+  const elements = createArray(type, length)
+  const bytes = new Uint8Array(elements.buffer)
+  const file = openSync(path, 'r')
+  try {
+    const head = Buffer.alloc(HEAD)
+    readSync(file, head, 0, HEAD, 0)
+    const position = HEAD + head.readUInt32LE(12) + offset + first * elements.BYTES_PER_ELEMENT
+    for (let at = 0; at < bytes.length;) {
+      const read = readSync(file, bytes, at, bytes.length - at, position + at)
+      if (read === 0) throw new Error(`resume: ${path} has changed while the job read it; start the job again`)
+      at += read
+    }
+    return elements
+  } finally {
+    closeSync(file)
+  }
 }
 
 /** @param use gets the description, the start of the data, and its checksum */

@@ -10,7 +10,6 @@ import { basename, join, resolve as resolvePath } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { crc32 } from 'node:zlib'
 import { session } from '../bootstrap/world.ts'
-import { balancedCounts, partitionOf } from '../collectives/blocks.ts'
 import { failures, readOr, refuse } from '../errors.ts'
 import { nextTurn, pause } from '../globals.ts'
 import { world, type Communicator } from '../index.ts'
@@ -20,8 +19,8 @@ import { checkSpelling } from '../nearest.ts'
 import type { SavingOrder, SavingReport } from '../protocol/saving.ts'
 import { counted, quoteForShell } from '../text.ts'
 import { together } from '../together.ts'
-import type { TypedArray } from '../wire/types.ts'
-import { createArray, describePart, readStatePart, type Content, type Description, type StoredArray } from './files.ts'
+import { Dealing } from './dealing.ts'
+import { describePart, type Content, type Description } from './files.ts'
 import { restoreState, type Rows } from './snapshot.ts'
 import { Storage, WriterThread, type StorageOptions } from './storage.ts'
 import { choose, isOfState, isPart, latestOf, markOf, partName } from './versions.ts'
@@ -184,7 +183,7 @@ class ResumedLoop {
     if (content === undefined) return undefined
     this.#isSaved = true
     this.#step = content.description.step
-    this.#storage.begin(content.description)
+    this.#storage.begin(content)
     return restoreState(content)
   }
 
@@ -416,19 +415,13 @@ async function findOrigin(
         `the state in ${directory} is that of ${counted(chosen.length, 'rank')}, and this job has ${world.size}: start it with -n ${chosen.length}, or let any number go on by the option rows`,
         chosen.length,
       )
-    const own = new Map<number, Content>()
-    const read = (part: Description, index: number): string | [] => {
-      const name = partName(part)
-      const content = isMine(name) ? readStatePart(join(directory, name)) : undefined
-      if (content !== undefined) own.set(index, content)
-      return isMine(name) && content === undefined ? name : []
-    }
-    const broken = (await fromAllRanks(ranks, () => chosen.flatMap(read))).flat()
+    const byPart = chosen.map((part) => readers.get(partName(part)) ?? 0)
+    const dealing = new Dealing(ranks, directory, chosen, byPart, rows)
+    const broken = (await fromAllRanks(ranks, () => dealing.read())).flat()
     for (const name of broken) damaged.add(name)
     if (broken.length === 0) {
       tellOrigin(search, chosen, names)
-      const byPart = chosen.map((part) => readers.get(partName(part)) ?? 0)
-      return { version, content: await deal(ranks, own, chosen, byPart, rows) }
+      return { version, content: await dealing.deal() }
     }
     print(`warning: ${broken.join(', ')} in ${directory} damaged: looks for an older version`)
   }
@@ -499,52 +492,4 @@ function tellOrigin(
     ].flat()
   })
   for (const warning of new Set(warnings)) print(`warning: ${warning}`)
-}
-
-/** Elements of an array that all ranks divide, from `start` on in the part of their new rank. */
-interface RowPiece {
-  readonly name: string
-  readonly start: number
-  readonly data: TypedArray
-}
-
-/** Gives each rank its part of a state, which another number of ranks may have saved. `own` and `readers`: by index in `parts`. */
-async function deal(
-  ranks: Communicator,
-  own: ReadonlyMap<number, Content>,
-  parts: readonly Description[],
-  readers: readonly number[],
-  rows: Rows = {},
-): Promise<Content> {
-  const { rank, size } = ranks
-  if (parts.length === size) {
-    const mine = own.get(rank) as Content
-    if (readers.every((reader, part) => reader === part)) return mine
-    const moved = await ranks.alltoall(readers.map((_, part) => (part === rank ? undefined : own.get(part))))
-    return moved.find(Boolean) ?? mine
-  }
-  const stored = (part: Description | undefined, name: string): StoredArray | undefined =>
-    part?.arrays.find((array) => array.name === name)
-  const names = Object.keys(rows).filter((name) => rows[name] !== undefined && stored(parts[0], name))
-  const first = own.get(0)
-  const others = [...(first?.arrays ?? [])].filter(([name]) => !names.includes(name))
-  const common = await ranks.broadcast(first && { ...first, arrays: new Map(others) }, readers[0])
-  const arrays = new Map(common.arrays)
-  const outgoing: RowPiece[][] = Array.from({ length: size }, () => [])
-  for (const name of names) {
-    const from = partitionOf(parts.map((part) => stored(part, name)?.length ?? 0))
-    const to = partitionOf(balancedCounts(from.length, size, rows[name]))
-    arrays.set(name, createArray(stored(parts[0], name)?.type ?? '', to.counts[rank] ?? 0))
-    for (const [part, content] of own)
-      for (const [target, pieces] of outgoing.entries()) {
-        const [begin = 0, count = 0] = [from.starts[part], from.counts[part]]
-        const [newBegin = 0, newCount = 0] = [to.starts[target], to.counts[target]]
-        const [start, end] = [Math.max(begin, newBegin), Math.min(begin + count, newBegin + newCount)]
-        const data = content.arrays.get(name)?.subarray(start - begin, end - begin)
-        if (end > start && data !== undefined) pieces.push({ name, start: start - newBegin, data })
-      }
-  }
-  for (const { name, start, data } of (await ranks.alltoall(outgoing)).flat())
-    arrays.get(name)?.set(data as never, start)
-  return { ...common, arrays }
 }

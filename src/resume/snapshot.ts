@@ -3,6 +3,7 @@
  *
  * Refuses what would come back as something else: functions, getters, instances of the program's classes, arrays that share memory.
  */
+import { randomBytes } from 'node:crypto'
 import { types } from 'node:util'
 import { DefaultDeserializer, DefaultSerializer } from 'node:v8'
 import { crc32 } from 'node:zlib'
@@ -18,7 +19,7 @@ interface Snapshot extends Pick<Description, 'names' | 'arrays' | 'rest' | 'isAm
   /** Identifies all that is not divided into rows. */
   readonly common: number
   /** Writes the data. */
-  readonly copy: (target: Uint8Array) => void
+  readonly copy: (target: { set(bytes: Uint8Array, offset: number): void }) => void
 }
 
 /** V8 gives every object a prototype, and leaves out the properties of errors, of maps and the like, and those that are not enumerable. */
@@ -42,24 +43,54 @@ export function takeSnapshot(state: object, rows: Rows | undefined): Snapshot {
   }
   for (const [name, width] of Object.entries(rows ?? {}))
     if (width !== undefined) checkWholeRows(name, width, (state as Record<string, unknown>)[name])
-  const serializer = new DefaultSerializer()
+  const serializer = new PiecewiseSerializer()
   serializer.writeHeader()
   serializer.writeValue(rest)
   const isAmended = amendments.length > 0
   if (isAmended)
     serializer.writeValue(amendments.map(([target, ...more]) => [target === state ? rest : target, ...more]))
-  const bytes = serializer.releaseBuffer()
+  const pieces = serializer.releasePieces()
   return {
     names: entries.map(([name]) => name),
     arrays,
-    rest: [length, length + bytes.length],
+    rest: [length, pieces.reduce((end, piece) => end + piece.length, length)],
     isAmended,
     common,
     copy(target) {
       for (const { name, offset } of arrays)
         target.set(bytesOfView((state as Record<string, TypedArray>)[name] as TypedArray), offset)
-      target.set(bytes, length)
+      let offset = length
+      for (const piece of pieces) {
+        target.set(piece, offset)
+        offset += piece.length
+      }
     },
+  }
+}
+
+/** Bytes from which an array is not copied by the serializer. */
+const LONG = 4096
+
+/** Leaves long arrays where they are. In its own memory they would be a further copy of the state, which stays until a later save. */
+class PiecewiseSerializer extends DefaultSerializer {
+  /** Stands in the place of each long array. */
+  readonly #mark = randomBytes(16)
+  readonly #long: Uint8Array[] = []
+
+  override writeRawBytes(bytes: Uint8Array): void {
+    if (bytes.length >= LONG) this.#long.push(bytes)
+    super.writeRawBytes(bytes.length >= LONG ? this.#mark : bytes)
+  }
+
+  /** Joined, they are what `DefaultSerializer` would have written. */
+  releasePieces(): Uint8Array[] {
+    let left = this.releaseBuffer()
+    const pieces = this.#long.flatMap((bytes) => {
+      const before = left.subarray(0, left.indexOf(this.#mark))
+      left = left.subarray(before.length + this.#mark.length)
+      return [before, bytes]
+    })
+    return [...pieces, left]
   }
 }
 
@@ -118,6 +149,8 @@ class CopyingDeserializer extends DefaultDeserializer {
   _readHostObject(): ArrayBufferView {
     // @ts-expect-error Node documents this method for subclasses, but its types lack it.
     const view = super._readHostObject() as ArrayBufferView // oxlint-disable-line no-underscore-dangle
+    // Node has copied it, because it was not aligned.
+    if (view.byteLength === view.buffer.byteLength) return view
     const type = arrayTypeOf(view)
     const own =
       type === undefined
@@ -158,6 +191,8 @@ interface StateView {
 
 /** V8 writes values of some 3,000 levels, but runs out of stack when it reads them. */
 const MOST_LEVELS = 1000
+/** Node writes the length of an array in 32 bits, without a check. */
+const MOST_BYTES = 2 ** 32 - 1
 
 /** One step from a value to another: the name of a property, an index, or a key of a Map or Set. */
 type Step = string | number | { readonly key: unknown; readonly isKey: boolean }
@@ -193,6 +228,11 @@ class Inspection {
       )
     if (typeof value !== 'object') throw this.#unsavable(`a ${typeof value}`)
     if (value === this.#state) throw this.#unsavable('the state itself')
+    const isDirect = this.#steps.length === 1 && types.isTypedArray(value)
+    if (!isDirect && (ArrayBuffer.isView(value) || value instanceof ArrayBuffer) && value.byteLength > MOST_BYTES)
+      throw new RangeError(
+        `${pathOf(this.#steps)} has ${value.byteLength} bytes, which cannot be saved there; legal: less than 4 GiB, or a typed array directly in the state`,
+      )
     if (ArrayBuffer.isView(value)) this.#visitView(value)
     else if (!this.#seen.has(value)) this.#visitObject(value)
     this.#steps.pop()

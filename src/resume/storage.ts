@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { Worker } from 'node:worker_threads'
 import { ownFile } from '../package.ts'
 import type { Saved } from '../protocol/saving.ts'
-import { encodeHead, type Description } from './files.ts'
+import { encodeHead, type Content, type Description } from './files.ts'
 import { takeSnapshot, type Rows } from './snapshot.ts'
 import { noteName, partName, type StatePart } from './versions.ts'
 import type { WriterAnswer, WriterTask } from './writer.ts'
@@ -17,13 +17,42 @@ export interface StorageOptions extends Pick<Description, 'run' | 'rank' | 'part
   readonly isLeader: boolean
 }
 
-/** More than a state needs, so that the next one may be a little larger. */
-const ROOM = 1 << 20
+/** Bytes. The system gives a page of a block only when it is used. */
+const BLOCK = 64 << 20
+
+/**
+ * The memory for the copy of a state. It grows by blocks and keeps them all. Shared memory that is replaced would stay until both threads
+ * have collected their garbage, which may take hours.
+ */
+class CopyMemory {
+  readonly #blocks: Buffer[] = []
+
+  /** Returns the first so many bytes. */
+  reserve(bytes: number): Uint8Array[] {
+    return Array.from({ length: Math.ceil(bytes / BLOCK) }, (_, index) =>
+      this.#block(index).subarray(0, bytes - index * BLOCK),
+    )
+  }
+
+  set(bytes: Uint8Array, offset: number): void {
+    for (let done = 0; done < bytes.length;) {
+      const start = (offset + done) % BLOCK
+      const piece = bytes.subarray(done, done + BLOCK - start)
+      // `set` copies byte by byte into shared memory, unless both sides are aligned alike.
+      this.#block(Math.floor((offset + done) / BLOCK)).fill(piece, start, start + piece.length)
+      done += piece.length
+    }
+  }
+
+  #block(index: number): Buffer {
+    return (this.#blocks[index] ??= Buffer.from(new SharedArrayBuffer(BLOCK)))
+  }
+}
 
 export class Storage {
   readonly #options: StorageOptions
   readonly #thread: WriterThread
-  #memory = new SharedArrayBuffer(0)
+  readonly #memory = new CopyMemory()
   /** The latest part. */
   #part: StatePart | undefined
   /** The version that was complete last. */
@@ -38,13 +67,14 @@ export class Storage {
   }
 
   /** This run goes on from this part. */
-  begin({ version, run, rest }: Description): void {
+  begin({ description: { version, run }, arrays, rest }: Content): void {
     const { directory, isLeader } = this.#options
     this.#before = [version, run]
     this.#note = join(directory, noteName(version, this.#options.run, 'begun'))
     if (isLeader) writeFileSync(this.#note, '')
+    const bytes = [...arrays.values()].reduce((sum, { byteLength }) => sum + byteLength, rest.length)
     // Else the first save would have to wait for the memory.
-    if (this.#writes) void this.#thread.run({ kind: 'touch', memory: this.#reserve(rest[1]) })
+    if (this.#writes) void this.#thread.run({ kind: 'touch', data: this.#memory.reserve(bytes) })
   }
 
   /** Resolves when all is on disk. This run ends on purpose, so it says nothing about the version that it has begun from. */
@@ -65,12 +95,12 @@ export class Storage {
     try {
       if (bytes > constants.MAX_LENGTH)
         throw new RangeError(`its state has ${bytes} bytes; legal: 4 GiB under Node 20, so use more ranks or Node 22`)
-      copy(new Uint8Array(this.#reserve(bytes)))
+      copy(this.#memory)
     } catch (error) {
       return Promise.resolve({ common, isChanged: true, problem: (error as Error).message })
     }
     const head = encodeHead({ ...part, ...content, program, arguments: words })
-    const task = { kind: 'write', directory, part, head, memory: this.#memory, bytes, useless } as const
+    const task = { kind: 'write', directory, part, head, data: this.#memory.reserve(bytes), useless } as const
     return this.#thread.run(task).then(({ problem, checksum }) => {
       const isChanged = checksum !== this.#checksum
       this.#checksum = checksum
@@ -89,16 +119,6 @@ export class Storage {
   /** False if another rank of this host writes the part for all. */
   get #writes(): boolean {
     return this.#options.isLeader || this.#options.parts > 1
-  }
-
-  #reserve(bytes: number): SharedArrayBuffer {
-    const size = this.#memory.byteLength
-    if (bytes > size || size > 4 * bytes + ROOM) {
-      // The old memory is free before there is new.
-      this.#memory = new SharedArrayBuffer(0)
-      this.#memory = new SharedArrayBuffer(Math.min(bytes + ROOM, constants.MAX_LENGTH))
-    }
-    return this.#memory
   }
 }
 

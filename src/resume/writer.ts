@@ -16,14 +16,13 @@ export type WriterTask =
       readonly part: StatePart
       /** See `encodeHead`. */
       readonly head: Uint8Array
-      /** The memory of the data, and how much of it is used. */
-      readonly memory: SharedArrayBuffer
-      readonly bytes: number
+      /** In shared memory. */
+      readonly data: readonly Uint8Array[]
       /** The name of a part whose version has not become complete. It goes first, to make room. */
       readonly useless: string | undefined
     }
   /** Touch each page of this memory, which the system then clears. So the program need not wait for that at its next save. */
-  | { readonly kind: 'touch'; readonly memory: SharedArrayBuffer }
+  | { readonly kind: 'touch'; readonly data: readonly Uint8Array[] }
   /** The version is complete: remove what it replaces. */
   | { readonly kind: 'clean'; readonly directory: string; readonly part: StatePart }
   /** Keep other jobs from a directory, because there is no agent for that. This thread renews the lock while the program computes. */
@@ -45,11 +44,9 @@ async function perform(task: WriterTask): Promise<WriterAnswer> {
   switch (task.kind) {
     case 'write':
       return write(task)
-    case 'touch': {
-      const pages = new Uint8Array(task.memory)
-      for (let at = 0; at < pages.length; at += PAGE) Atomics.add(pages, at, 0)
+    case 'touch':
+      for (const block of task.data) for (let at = 0; at < block.length; at += PAGE) Atomics.add(block, at, 0)
       return {}
-    }
     case 'clean':
       clean(task)
       return {}
@@ -60,27 +57,22 @@ async function perform(task: WriterTask): Promise<WriterAnswer> {
   }
 }
 
-function write({
-  directory,
-  part,
-  head,
-  memory,
-  bytes,
-  useless,
-}: WriterTask & { readonly kind: 'write' }): WriterAnswer {
+function write({ directory, part, head, data, useless }: WriterTask & { readonly kind: 'write' }): WriterAnswer {
   const path = join(directory, partName(part))
   const begun = path.replace(/part$/, 'new')
-  const data = new Uint8Array(memory, 0, bytes)
   let checksum = 0
+  let position = head.length
   if (useless !== undefined) rmSync(join(directory, useless), { force: true })
   try {
     const file = openSync(begun, 'w')
     try {
-      for (let at = 0; at < bytes; at += CHUNK) {
-        const chunk = data.subarray(at, at + CHUNK)
-        checksum = crc32(chunk, checksum)
-        writeAll(file, chunk, head.length + at)
-      }
+      for (const block of data)
+        for (let at = 0; at < block.length; at += CHUNK) {
+          const chunk = block.subarray(at, at + CHUNK)
+          checksum = crc32(chunk, checksum)
+          writeAll(file, chunk, position)
+          position += chunk.length
+        }
       new DataView(head.buffer, head.byteOffset).setUint32(DATA_CHECKSUM, checksum, true)
       writeAll(file, head, 0)
       fsyncSync(file)

@@ -222,6 +222,23 @@ describe('a loop that goes on from saved state', () => {
       .and.match(/goes on from step \d/)
   })
 
+  for (const [way, what, sizes] of [
+    ['grows', 'grows', [2]],
+    ['nested', 'has its arrays within objects', [2]],
+    ['rows', 'goes on with another number of ranks', [3, 2]],
+  ] as const)
+    it(`needs memory for its state about twice, also if that ${what} @more`, async () => {
+      for (const size of sizes) {
+        const words = ['-n', String(size), '--oversubscribe', '--kill-grace', '100', program('large-state.mjs'), way]
+        const { code, stdout, stderr } = await zmpirun(words, { cwd, timeout: 120_000 })
+        expect(code, stderr).to.equal(143)
+        const multiples = stdout.match(/(?<=\] )\S+/g)?.map(Number)
+        expect(multiples).to.have.length(size)
+        // Above 2 is garbage that has not been collected yet. Each further copy would add 1.
+        expect(Math.max(...(multiples ?? []))).to.be.below(3.5)
+      }
+    }).timeout(240_000)
+
   it('takes a slow disk for no deadlock @more', async () => {
     const env = { NODE_OPTIONS: `--require=${JSON.stringify(program('slow-disk.cjs'))}` }
     const result = await zmpirun(['-n', '2', RESUMED, '120', 'slow', '0'], { cwd, env, timeout: 25_000 })

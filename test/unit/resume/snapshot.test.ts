@@ -3,6 +3,7 @@ import { mkdtempSync, rmSync, truncateSync, writeFileSync, readFileSync } from '
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
+import { isDeepStrictEqual } from 'node:util'
 import { expect } from 'chai'
 import { describePart, encodeHead, readStatePart, DATA_CHECKSUM } from '../../../src/resume/files.ts'
 import { restoreState, takeSnapshot } from '../../../src/resume/snapshot.ts'
@@ -117,6 +118,23 @@ describe('a state as a file', () => {
     expect(places.map((each) => each === state.list)).to.deep.equal(places.map(() => true))
     expect([state.list, [...map.values()]]).to.deep.equal([list, [2, list, 4]])
     expect([state.sparse.length, Object.keys(state.sparse)]).to.deep.equal([3, ['1']])
+  })
+
+  it('keeps long arrays within objects, and what stands between them', () => {
+    const long = (length: number): Float64Array => Float64Array.from({ length }, (_, index) => index + 0.5)
+    const odd = Buffer.alloc(4097, 'abc')
+    const list = [long(5000), odd, '🙂', long(512), long(511), new DataView(long(9000).buffer, 3), 'ü€', long(600)]
+    const state = roundTrip({ list, error: Object.assign(new Error('late'), { data: long(700) }) })
+    expect(isDeepStrictEqual([state.list, state.error.data], [list, long(700)])).to.equal(true)
+    for (const view of state.list.filter((item) => typeof item !== 'string'))
+      expect(view.buffer.byteLength).to.equal(view.byteLength)
+  })
+
+  it('refuses an array of 4 GiB within an object, which could not be read again', () => {
+    expect(() => takeSnapshot({ grid: { heat: new Float64Array(2 ** 29) } }, undefined)).to.throw(
+      RangeError,
+      /^state\.grid\.heat has 4294967296 bytes, .* directly in the state$/,
+    )
   })
 
   it('gives arrays within objects memory of their own', () => {
