@@ -14,11 +14,14 @@ import { partName } from './versions.ts'
 /** Elements of a piece. */
 const PIECE = 1 << 19
 
+/** Without a name, it is the bytes of all other values. */
+type SavedArray = Omit<StoredArray, 'name'> & { readonly name: string | undefined }
+
 /** Elements of a saved array that go to one rank. */
 interface Transfer {
   /** The index of the part, and the array in it. */
   readonly part: number
-  readonly array: StoredArray
+  readonly array: SavedArray
   readonly start: number
   readonly length: number
   /** The new rank, and the place in its array. */
@@ -33,8 +36,8 @@ export class Dealing {
   readonly #readers: readonly number[]
   /** The arrays that are divided anew. None if the number of ranks has stayed. */
   readonly #rows: ReadonlyMap<string, number>
-  /** The parts that this rank has read, without the arrays that travel in pieces. */
-  readonly #own = new Map<number, Content>()
+  /** The part that this rank has read and keeps: its own, or part 0 without the rows. */
+  #own: Content | undefined
 
   /** @param readers the rank that reads each part */
   constructor(
@@ -56,13 +59,12 @@ export class Dealing {
   /** Reads and checks the parts of this rank. Returns the names of those that are damaged. */
   read(): string[] {
     const { rank, size } = this.#ranks
-    const isSame = this.#parts.length === size
+    const kept = this.#parts.length === size ? rank : 0
     return this.#parts.flatMap((part, index) => {
       if (this.#readers[index] !== rank) return []
-      const isKept = (name: string): boolean => (isSame ? index === rank : index === 0 && !this.#rows.has(name))
-      const content = readStatePart(this.#pathOf(index), isKept)
+      const content = readStatePart(this.#pathOf(index), (name) => index === kept && !this.#rows.has(name))
       if (content === undefined) return partName(part)
-      if (isSame || index === 0) this.#own.set(index, content)
+      if (index === kept) this.#own = content
       return []
     })
   }
@@ -74,31 +76,29 @@ export class Dealing {
 
   /** Each rank gets the part of its number. */
   async #move(): Promise<Content> {
-    const { rank } = this.#ranks
-    const isMoved = (part: number): boolean => this.#readers[part] !== part
-    const own = this.#own.get(rank) as Content
-    if (!this.#parts.some((_, part) => isMoved(part))) return own
-    const moved = await this.#ranks.alltoall(
-      this.#parts.map((_, part) => (part === rank ? undefined : this.#own.get(part))),
-    )
-    const content = moved.find(Boolean) ?? own
-    if (isMoved(rank))
-      for (const { name, type, length } of content.description.arrays)
-        content.arrays.set(name, createArray(type, length))
-    const transfers = this.#parts.flatMap(({ arrays }, part) =>
-      isMoved(part)
-        ? arrays.map((array) => ({ part, array, start: 0, length: array.length, target: part, offset: 0 }))
-        : [],
-    )
-    await this.#transfer(transfers, content.arrays)
+    const content = this.#own ?? emptyContent(this.#parts[this.#ranks.rank] as Description)
+    const transfers = this.#parts.flatMap(({ arrays, rest: [start, end] }, part) => {
+      const all = [...arrays, { name: undefined, type: 'Buffer', offset: start, length: end - start }]
+      const whole = (array: SavedArray): Transfer => ({
+        part,
+        array,
+        start: 0,
+        length: array.length,
+        target: part,
+        offset: 0,
+      })
+      return this.#readers[part] === part ? [] : all.map(whole)
+    })
+    await this.#transfer(transfers, content)
     return content
   }
 
   /** Each rank gets its share of the rows, and all else from part 0. */
   async #divide(): Promise<Content> {
     const { rank, size } = this.#ranks
-    const common = await this.#ranks.broadcast(this.#own.get(0), this.#readers[0])
-    const arrays = new Map(common.arrays)
+    const content = this.#own ?? emptyContent(this.#parts[0] as Description, (name) => !this.#rows.has(name))
+    const { arrays, rest } = content
+    for (const array of [...arrays.values(), rest]) await this.#ranks.broadcastInto(array, this.#readers[0])
     const transfers: Transfer[] = []
     for (const [name, width] of this.#rows) {
       const stored = this.#parts.map((part) => part.arrays.find((array) => array.name === name))
@@ -114,19 +114,20 @@ export class Dealing {
             transfers.push({ part, array, start: start - begin, length, target, offset: start - newBegin })
         }
     }
-    await this.#transfer(transfers, arrays)
-    return { ...common, arrays }
+    await this.#transfer(transfers, content)
+    return content
   }
 
   /** Sends and receives the transfers that concern this rank. Their order is the same on all ranks. */
-  async #transfer(transfers: readonly Transfer[], arrays: ReadonlyMap<string, TypedArray>): Promise<void> {
+  async #transfer(transfers: readonly Transfer[], { arrays, rest }: Content): Promise<void> {
     const ranks = this.#ranks
     const pieces = transfers.flatMap(piecesOf)
     const receives = pieces
       .filter(({ target }) => target === ranks.rank)
       .map(async ({ part, array, offset }) => {
         const elements = await ranks.receive<TypedArray>(this.#readers[part])
-        arrays.get(array.name)?.set(elements as never, offset)
+        const target = array.name === undefined ? rest : arrays.get(array.name)
+        target?.set(elements as never, offset)
       })
     const send = async (): Promise<void> => {
       for (const { part, array, start, length, target } of pieces)
@@ -147,4 +148,15 @@ function piecesOf(transfer: Transfer): Transfer[] {
     const done = index * PIECE
     return { ...transfer, start: start + done, length: Math.min(PIECE, length - done), offset: offset + done }
   })
+}
+
+/** Memory for the content of a part. */
+function emptyContent(description: Description, isKept: (name: string) => boolean = () => true): Content {
+  const { arrays, rest } = description
+  const kept = arrays.filter(({ name }) => isKept(name))
+  return {
+    description,
+    arrays: new Map(kept.map(({ name, type, length }) => [name, createArray(type, length)])),
+    rest: Buffer.alloc(rest[1] - rest[0]),
+  }
 }

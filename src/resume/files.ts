@@ -120,7 +120,12 @@ export function readStatePart(path: string, isKept: (name: string) => boolean = 
 }
 
 /** Reads elements of an array from a part that `readStatePart` has checked. */
-export function readElements(path: string, { type, offset }: StoredArray, first: number, length: number): TypedArray {
+export function readElements(
+  path: string,
+  { type, offset }: Omit<StoredArray, 'name'>,
+  first: number,
+  length: number,
+): TypedArray {
   const elements = createArray(type, length)
   const bytes = new Uint8Array(elements.buffer)
   const file = openSync(path, 'r')

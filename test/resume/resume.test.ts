@@ -225,6 +225,7 @@ describe('a loop that goes on from saved state', () => {
   for (const [way, what, sizes] of [
     ['grows', 'grows', [2]],
     ['nested', 'has its arrays within objects', [2]],
+    ['alike', 'is the same on all ranks', [3, 3]],
     ['rows', 'goes on with another number of ranks', [3, 2]],
   ] as const)
     it(`needs memory for its state about twice, also if that ${what} @more`, async () => {

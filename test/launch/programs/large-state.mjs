@@ -8,9 +8,9 @@ const MEBIBYTE = 2 ** 20
 const filled = (mebibytes) => new Uint8Array(mebibytes * MEBIBYTE).fill(1)
 await world.barrier()
 const before = process.memoryUsage.rss()
-const share = 400 / world.size
+const share = way === 'alike' ? 200 : 400 / world.size
 const first = () => (way === 'nested' ? { grid: { heat: filled(share) } } : { heat: filled(share) })
-const rows = way === 'rows' ? { heat: 1 } : undefined
+const rows = { rows: { heat: 1 }, alike: {} }[way]
 const { state, steps } = await resume(first, { every: 0, directory: 'state', rows })
 process.on('exit', () => console.log((1024 * process.resourceUsage().maxRSS - before) / (share * MEBIBYTE)))
 const latest = () =>
@@ -21,5 +21,5 @@ for await (const step of steps(Infinity)) {
   state.step = step
   const saves = latest() - begun
   if (way === 'grows') state[`more${saves}`] ??= filled(2)
-  if (saves >= (way === 'rows' ? 1 : 4) && world.rank === 0) isEnding ||= process.kill(process.pid, 'SIGTERM')
+  if (saves >= (rows === undefined ? 4 : 1) && world.rank === 0) isEnding ||= process.kill(process.pid, 'SIGTERM')
 }

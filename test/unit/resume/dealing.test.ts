@@ -46,7 +46,13 @@ describe('dealing out a saved state', () => {
     return counts.map((count, rank) => {
       const start = total(counts.slice(0, rank))
       const flags = Buffer.from(range(start, start + count))
-      return { table: range(0, 5), cells: range(2 * start, 2 * (start + count)), name: 'rod', flags }
+      return {
+        table: range(0, 5),
+        none: new BigInt64Array(0),
+        cells: range(2 * start, 2 * (start + count)),
+        name: 'rod',
+        flags,
+      }
     })
   }
 
