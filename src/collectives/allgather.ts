@@ -4,15 +4,16 @@ import { checkCut, checkLength, checkRows, checkSameType, cutArray, place } from
 import { assign } from './array.ts'
 import type { Cut } from './blocks.ts'
 import { atOnce, comes, isPassedWhole, passedPieces, runOnBoard, type Board } from './board.ts'
-import { boardFor, exchange, copyValue, type Channel } from './channel.ts'
+import { boardFor, exchange, copyValue, fromSnapshot, snapshotOf, type Channel } from './channel.ts'
 import { dissemination, exchangeWithAll, swapWithAll, othersOf } from './patterns.ts'
 import { select } from './select.ts'
 
 export function allgather<T>(channel: Channel, value: T, cut?: Cut): Promise<T[]> {
   checkRows(cut, value)
-  const own = copyValue(channel, value)
-  const isLinear = select('allgather', channel, channel.algorithms) === 'linear'
-  return (isLinear ? swapWithAll(channel, own) : allgatherBruck(channel, own)) as Promise<T[]>
+  if (select('allgather', channel, channel.algorithms) !== 'linear')
+    return allgatherBruck(channel, copyValue(channel, value)) as Promise<T[]>
+  const snapshot = snapshotOf(channel, value)
+  return swapWithAll(channel, fromSnapshot(channel, snapshot), () => snapshot) as Promise<T[]>
 }
 
 /**

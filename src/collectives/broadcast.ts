@@ -2,17 +2,25 @@
  * Broadcast: every rank gets the root's value. Only the root knows the type and length of a value, so the other ranks follow the same
  * algorithm for all values. Of an array that they own, all ranks know the length.
  */
+import { Prepared } from '../wire/codec.ts'
 import { byteLengthOf, checkArray, type TypedArray } from '../wire/types.ts'
 import { piecesOf } from './blocks.ts'
 import { atOnce, isPassedWhole, passedPieces, runOnBoard, type Board } from './board.ts'
-import { SENT, boardFor, copyValue, type Channel } from './channel.ts'
+import { SENT, boardFor, fromSnapshot, snapshotOf, type Channel } from './channel.ts'
 import { binomialTree } from './patterns.ts'
 import { select } from './select.ts'
 
 /** Only the root's `value` counts. Resolves with a copy of it, at the root too. */
 export function broadcast<T>(channel: Channel, value: T | undefined, root: number): Promise<T> {
-  const own = channel.rank === root ? copyValue(channel, value) : undefined
-  return broadcastBinomial(channel, own, root, (source) => channel.receive(source)) as Promise<T>
+  const snapshot = channel.rank === root ? snapshotOf(channel, value) : undefined
+  const passed = broadcastOwn(channel, snapshot, root)
+  // The root decodes its own copy last, while the others decode theirs.
+  return (snapshot instanceof Prepared ? passed.then(() => fromSnapshot(channel, snapshot)) : passed) as Promise<T>
+}
+
+/** Broadcasts a value that nobody changes meanwhile. The root gets that value itself. */
+export function broadcastOwn(channel: Channel, value: unknown, root: number): Promise<unknown> {
+  return broadcastBinomial(channel, value, root, (source) => channel.receive(source))
 }
 
 /** `target` is sent by the root and filled on the others; same type and length everywhere. */
@@ -54,7 +62,8 @@ async function broadcastBinomial(
   // The tree numbers the ranks from the root on.
   const { parent, children } = binomialTree((rank - root + size) % size, size)
   const passed = parent === undefined ? value : await receive((parent + root) % size)
-  const sends = children.map((child) => channel.send(passed, (child + root) % size)).filter((sent) => sent !== SENT)
+  const message = children.length > 1 ? channel.codec.prepareForMany(passed) : passed
+  const sends = children.map((child) => channel.send(message, (child + root) % size)).filter((sent) => sent !== SENT)
   if (sends.length > 0) await Promise.all(sends)
   return passed
 }

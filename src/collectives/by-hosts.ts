@@ -11,8 +11,8 @@ import { allgather, allgatherBlocks, checkBlocks } from './allgather.ts'
 import { checkRows, place } from './arguments.ts'
 import { barrier } from './barrier.ts'
 import { balanced, blockOf, blocksOf, type Cut } from './blocks.ts'
-import { broadcast, broadcastInto } from './broadcast.ts'
-import { copyValue, type Channel } from './channel.ts'
+import { broadcastInto, broadcastOwn } from './broadcast.ts'
+import { copyValue, fromSnapshot, snapshotOf, type Channel } from './channel.ts'
 import { gather } from './gather.ts'
 import type { Op } from './op.ts'
 import { othersOf } from './patterns.ts'
@@ -104,7 +104,8 @@ export function collectivesByHosts(numbers: readonly number[]) {
     },
 
     broadcast<T>(channel: Channel, value: T | undefined, root: number): Promise<T> {
-      return handDown(hosts.partsOf(channel, root), channel.rank === root ? copyValue(channel, value) : undefined)
+      const snapshot = channel.rank === root ? snapshotOf(channel, value) : undefined
+      return handDown(hosts.partsOf(channel, root), snapshot).then((passed) => fromSnapshot(channel, passed) as T)
     },
 
     broadcastInto(channel: Channel, target: TypedArray, root: number): Promise<void> {
@@ -160,13 +161,13 @@ function foldByHosts(hosts: Hosts): FoldInPlace | undefined {
 async function meet({ local, leader, leaders }: HostGroups): Promise<void> {
   await gather(local, undefined, leader)
   if (leaders !== undefined) await barrier(leaders)
-  await broadcast(local, undefined, leader)
+  await broadcastOwn(local, undefined, leader)
 }
 
 /** From the root to the leaders, and from each of them to its host. */
-async function handDown<T>({ local, leader, leaders, top }: HostGroups, value: T | undefined): Promise<T> {
-  const known = leaders === undefined ? undefined : await broadcast(leaders, value, top)
-  return broadcast(local, known, leader)
+async function handDown({ local, leader, leaders, top }: HostGroups, value: unknown): Promise<unknown> {
+  const known = leaders === undefined ? undefined : await broadcastOwn(leaders, value, top)
+  return broadcastOwn(local, known, leader)
 }
 
 async function handDownInto({ local, leader, leaders, top }: HostGroups, target: TypedArray): Promise<void> {
@@ -177,7 +178,7 @@ async function handDownInto({ local, leader, leaders, top }: HostGroups, target:
 async function collect<T>({ groups, local, leader, leaders }: HostGroups, value: T): Promise<T[]> {
   const values = await gather(local, value, leader)
   const lists = leaders === undefined ? undefined : await allgather(leaders, values ?? [])
-  const all = await broadcast(local, lists, leader)
+  const all = (await broadcastOwn(local, lists, leader)) as T[][]
   const result: T[] = []
   for (const [host, group] of groups.entries())
     for (const [index, rank] of group.entries()) result[rank] = all[host]?.[index] as T

@@ -6,7 +6,7 @@
  * `await channel.send(...)` before `receive` cannot deadlock.
  */
 import { isMismatchError } from '../errors.ts'
-import type { Codec } from '../wire/codec.ts'
+import { Prepared, type Codec } from '../wire/codec.ts'
 import type { TypedArray } from '../wire/types.ts'
 import type { Board } from './board.ts'
 import type { Scratch } from './scratch.ts'
@@ -68,6 +68,17 @@ export function copyValue<T>(channel: Channel, value: T): T {
     default:
       return value === null ? value : channel.codec.copy(value)
   }
+}
+
+/** The caller's value as it is now, in a form that several ranks can be sent without encoding it for each. */
+export function snapshotOf(channel: Channel, value: unknown): unknown {
+  const isSent = typeof value === 'object' && value !== null && channel.size > 1
+  return isSent ? channel.codec.snapshot(value) : copyValue(channel, value)
+}
+
+/** The value of a snapshot, for this rank. Any other value stays as it is. */
+export function fromSnapshot({ codec }: Channel, snapshot: unknown): unknown {
+  return snapshot instanceof Prepared ? codec.copy(snapshot) : snapshot
 }
 
 /** Returns what to send to each other rank in place of its value. Throws if one is refused, so that none is sent. */

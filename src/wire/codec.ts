@@ -12,11 +12,12 @@ import { MpiError, readOr } from '../errors.ts'
 import { isInt32, unboxed } from '../unboxed.ts'
 import { bodyOf, memoryOf, type Body, type Memory } from './body.ts'
 import type * as Graph from './graph.ts'
+import { newBytes } from './new-memory.ts'
 import { Parts, partsHead } from './parts.ts'
 import { Code, allocate, checkBytes, isRaw, over, rawCodeOf, take } from './payload.ts'
 import { TreeEncoder } from './tree-encoder.ts'
 import { HEAD_WORDS, KEPT_BYTES, KeyTexts, LONG_COUNT, MESSAGE_SHAPES, TREE_DEPTH, Tag, isKey, padded } from './tree.ts'
-import { byteLengthOf } from './types.ts'
+import { byteLengthOf, bytesOf } from './types.ts'
 
 /** An encoded value. The next `encode` uses the object again. */
 export interface Encoding {
@@ -47,6 +48,9 @@ const FIRST_BYTES = 65_536
 const PACKER_BYTES = 8192
 /** Up to here a loop is quicker than a call to copy memory. */
 const SMALL_BYTES = 48
+
+/** To encode a value of a tree takes about as long as to copy so many bytes into new memory, and to get that memory as long as `KEEPING`. */
+const [BYTES_PER_TAG, KEEPING] = [128, 8192]
 
 const NO_REST: readonly Uint8Array[] = Object.freeze([])
 
@@ -145,6 +149,27 @@ export class Codec {
     })
   }
 
+  /** For a value that goes to several ranks: encodes it once, if that saves time. Returns what to send. Throws as `encode` does. */
+  prepareForMany(value: unknown): unknown {
+    const isObject = typeof value === 'object' && !(value instanceof Prepared)
+    return (isObject ? this.#keepIfCostly(this.encode(value, 0)) : undefined) ?? value
+  }
+
+  /** The same, but a value that is not prepared is copied. */
+  snapshot(value: object): unknown {
+    const encoding = this.encode(value, FIRST_BYTES)
+    return this.#keepIfCostly(encoding) ?? this.#decodeCopy(encoding)
+  }
+
+  #keepIfCostly({ type, bytes, body, rest, isLasting }: Encoding): Prepared | undefined {
+    if (isRaw(type)) return undefined
+    const isCostly = type === Code.graph || (this.#encoder?.tagBytes ?? 0) > (KEEPING + bytes) / BYTES_PER_TAG
+    // Each send would copy so long a message into new memory.
+    if (!isCostly && bytes <= KEPT_BYTES) return undefined
+    const whole = isLasting ? body : joined([body, ...rest], bytes)
+    return new Prepared({ type, bytes, body: whole, rest: NO_REST, isLasting: true })
+  }
+
   /**
    * The value whose `length` bytes start at `bytes[at]`, in memory of its own. For the codes that `isRaw` denies.
    * Throws `ERR_PROTOCOL` when no `encode` made these bytes.
@@ -188,11 +213,14 @@ export class Codec {
 
   /** A value as it would arrive, in memory of its own. Its large arrays are copied only once. Throws as `encode` does. */
   copy<T>(value: T): T {
-    const { type, bytes, body, rest } = this.encode(value, FIRST_BYTES)
-    if (type !== Code.parts) return this.unpack(type, bodyOf(body), bytes) as T
+    return this.#decodeCopy(this.encode(value, FIRST_BYTES)) as T
+  }
+
+  #decodeCopy({ type, bytes, body, rest }: Encoding): unknown {
+    if (type !== Code.parts) return this.unpack(type, bodyOf(body), bytes)
     const parts = new Parts(bytes)
     for (const piece of [bodyOf(body).bytes, ...rest]) parts.add(piece)
-    return this.join(parts) as T
+    return this.join(parts)
   }
 
   /** The value of any type whose `length` bytes are the first of a body. Throws `ERR_PROTOCOL` as `decode` does. */
@@ -232,6 +260,16 @@ export class Codec {
 function viewOf(buffer: ArrayBuffer): Uint8Array {
   checkBytes(buffer.byteLength)
   return new Uint8Array(buffer)
+}
+
+function joined(pieces: readonly ArrayBufferView[], bytes: number): Uint8Array {
+  const whole = newBytes(bytes)
+  let at = 0
+  for (const piece of pieces) {
+    whole.set(bytesOf(piece), at)
+    at += piece.byteLength
+  }
+  return whole
 }
 
 /** Not reused: it would keep the caller's memory. */

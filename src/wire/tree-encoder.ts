@@ -73,6 +73,11 @@ export class TreeEncoder {
     return body
   }
 
+  /** Of the latest tree. There is about one for each of its values. */
+  get tagBytes(): number {
+    return this.#tagAt
+  }
+
   takeOutside(): readonly Uint8Array[] {
     const { outside } = this
     this.outside = NONE
