@@ -81,6 +81,16 @@ export function plan(mode: Mode): readonly Work[] {
     },
     {
       ...rest,
+      name: 'broadcast-records',
+      title: 'broadcast of an array of 1,000 records, from each rank in turn',
+      group: 'objects',
+      work: 'broadcast-value',
+      payload: 'records',
+      points: points(1000),
+      contestants: ['zmpi', 'mpi4py'],
+    },
+    {
+      ...rest,
       name: 'pingpong-field',
       title: 'ping-pong, an object that holds a typed array, one way',
       group: 'objects',

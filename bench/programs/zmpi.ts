@@ -61,6 +61,16 @@ async function pingPongFresh(task: Task, point: Point): Promise<number[]> {
   return seconds.map((roundTrip) => roundTrip / 2)
 }
 
+/** The root changes, so that no broadcast begins before the last one has arrived. */
+async function broadcastValue(task: Task, point: Point): Promise<number[]> {
+  let value = makePayload(task.payload, point.size)
+  const seconds = await time(task, point, async (rounds) => {
+    for (let i = 0; i < rounds; i++) value = await world.broadcast(value, i % size)
+  })
+  checkEcho(task.payload, point.size, value)
+  return seconds
+}
+
 /** Each rank passes on the array that it has just received, as in a ring. */
 async function swap(task: Task, point: Point): Promise<number[]> {
   let value = makeArray(point.size)
@@ -153,6 +163,8 @@ async function run(task: Task, point: Point): Promise<number[]> {
   switch (task.work) {
     case 'pingpong':
       return task.payload === 'array' && !isFresh ? pingPongArray(task, point) : pingPongFresh(task, point)
+    case 'broadcast-value':
+      return broadcastValue(task, point)
     case 'swap':
       return swap(task, point)
     case 'window':

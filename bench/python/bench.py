@@ -107,6 +107,14 @@ def ping_pong_object(payload, count, clock):
     return clock.one_way()
 
 
+def broadcast_value(payload, count, clock):
+    value = make_object(payload, count)
+    for batch in clock.batches():
+        for i, _ in enumerate(batch):
+            value = comm.bcast(value, i % size)
+    return clock.seconds
+
+
 def swap(nbytes, clock):
     out = make_array(nbytes)
     into = make_array(nbytes)
@@ -208,6 +216,8 @@ def run(work, payload, nbytes, clock):
         return ping_pong_array(nbytes, clock)
     if work == 'pingpong':
         return ping_pong_object(payload, nbytes, clock)
+    if work == 'broadcast-value':
+        return broadcast_value(payload, nbytes, clock)
     if work == 'swap':
         return swap(nbytes, clock)
     if work == 'window':
