@@ -4,7 +4,7 @@ import { checkCut, checkLength, checkRows, checkSameType, cutArray, place } from
 import { assign } from './array.ts'
 import type { Cut } from './blocks.ts'
 import { atOnce, comes, isPassedWhole, passedPieces, runOnBoard, type Board } from './board.ts'
-import { boardFor, exchange, copyValue, fromSnapshot, snapshotOf, type Channel } from './channel.ts'
+import { boardFor, exchange, copyValue, unprepared, prepareOrCopy, type Channel } from './channel.ts'
 import { dissemination, exchangeWithAll, swapWithAll, othersOf } from './patterns.ts'
 import { select } from './select.ts'
 
@@ -12,8 +12,8 @@ export function allgather<T>(channel: Channel, value: T, cut?: Cut): Promise<T[]
   checkRows(cut, value)
   if (select('allgather', channel, channel.algorithms) !== 'linear')
     return allgatherBruck(channel, copyValue(channel, value)) as Promise<T[]>
-  const snapshot = snapshotOf(channel, value)
-  return swapWithAll(channel, fromSnapshot(channel, snapshot), () => snapshot) as Promise<T[]>
+  const sendable = prepareOrCopy(channel, value)
+  return swapWithAll(channel, unprepared(channel, sendable), () => sendable) as Promise<T[]>
 }
 
 /**

@@ -6,16 +6,16 @@ import { Prepared } from '../wire/codec.ts'
 import { byteLengthOf, checkArray, type TypedArray } from '../wire/types.ts'
 import { piecesOf } from './blocks.ts'
 import { atOnce, isPassedWhole, passedPieces, runOnBoard, type Board } from './board.ts'
-import { SENT, boardFor, fromSnapshot, snapshotOf, type Channel } from './channel.ts'
+import { SENT, boardFor, unprepared, prepareOrCopy, type Channel } from './channel.ts'
 import { binomialTree } from './patterns.ts'
 import { select } from './select.ts'
 
 /** Only the root's `value` counts. Resolves with a copy of it, at the root too. */
 export function broadcast<T>(channel: Channel, value: T | undefined, root: number): Promise<T> {
-  const snapshot = channel.rank === root ? snapshotOf(channel, value) : undefined
-  const passed = broadcastOwn(channel, snapshot, root)
+  const sendable = channel.rank === root ? prepareOrCopy(channel, value) : undefined
+  const passed = broadcastOwn(channel, sendable, root)
   // The root decodes its own copy last, while the others decode theirs.
-  return (snapshot instanceof Prepared ? passed.then(() => fromSnapshot(channel, snapshot)) : passed) as Promise<T>
+  return (sendable instanceof Prepared ? passed.then(() => unprepared(channel, sendable)) : passed) as Promise<T>
 }
 
 /** Broadcasts a value that nobody changes meanwhile. The root gets that value itself. */

@@ -12,7 +12,7 @@ import { checkRows, place } from './arguments.ts'
 import { barrier } from './barrier.ts'
 import { balanced, blockOf, blocksOf, type Cut } from './blocks.ts'
 import { broadcastInto, broadcastOwn } from './broadcast.ts'
-import { copyValue, fromSnapshot, snapshotOf, type Channel } from './channel.ts'
+import { copyValue, unprepared, prepareOrCopy, type Channel } from './channel.ts'
 import { gather } from './gather.ts'
 import type { Op } from './op.ts'
 import { othersOf } from './patterns.ts'
@@ -104,8 +104,8 @@ export function collectivesByHosts(numbers: readonly number[]) {
     },
 
     broadcast<T>(channel: Channel, value: T | undefined, root: number): Promise<T> {
-      const snapshot = channel.rank === root ? snapshotOf(channel, value) : undefined
-      return handDown(hosts.partsOf(channel, root), snapshot).then((passed) => fromSnapshot(channel, passed) as T)
+      const sendable = channel.rank === root ? prepareOrCopy(channel, value) : undefined
+      return handDown(hosts.partsOf(channel, root), sendable).then((passed) => unprepared(channel, passed) as T)
     },
 
     broadcastInto(channel: Channel, target: TypedArray, root: number): Promise<void> {

@@ -70,15 +70,15 @@ export function copyValue<T>(channel: Channel, value: T): T {
   }
 }
 
-/** The caller's value as it is now, in a form that several ranks can be sent without encoding it for each. */
-export function snapshotOf(channel: Channel, value: unknown): unknown {
+/** The caller's value as it is now, to be sent. One that takes long to encode is encoded only here. Any other is copied. */
+export function prepareOrCopy(channel: Channel, value: unknown): unknown {
   const isSent = typeof value === 'object' && value !== null && channel.size > 1
-  return isSent ? channel.codec.snapshot(value) : copyValue(channel, value)
+  return isSent ? channel.codec.prepareOrCopy(value) : copyValue(channel, value)
 }
 
-/** The value of a snapshot, for this rank. Any other value stays as it is. */
-export function fromSnapshot({ codec }: Channel, snapshot: unknown): unknown {
-  return snapshot instanceof Prepared ? codec.copy(snapshot) : snapshot
+/** Makes a value for this rank of what `prepareOrCopy` has returned. */
+export function unprepared({ codec }: Channel, sendable: unknown): unknown {
+  return sendable instanceof Prepared ? codec.copy(sendable) : sendable
 }
 
 /** Returns what to send to each other rank in place of its value. Throws if one is refused, so that none is sent. */

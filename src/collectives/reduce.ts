@@ -11,7 +11,7 @@ import { allgatherBlocks } from './allgather.ts'
 import { checkCut, checkOp, checkPartition, place } from './arguments.ts'
 import { assign, copyOf, describeValue, sameType, slice } from './array.ts'
 import { balanced, blockOf, blocksOf, piecesOf, type Cut, type Partition } from './blocks.ts'
-import { SENT, boardFor, both, exchange, copyValue, fromSnapshot, snapshotOf, type Channel } from './channel.ts'
+import { SENT, boardFor, both, exchange, copyValue, unprepared, prepareOrCopy, type Channel } from './channel.ts'
 import { foldInOrder, handOverOf, swapOf } from './fold-order.ts'
 import type { Kernel } from './kernels.ts'
 import { agreementOf, applyOp, describeOp, isBuiltIn, kernelFor, operandOf, type AnyOp, type Op } from './op.ts'
@@ -130,10 +130,10 @@ function foldFor({ size, algorithms }: Channel, bytes: number): FoldInPlace | un
 /** Throws at once if no message carries the value. */
 function foldByMessages<T>(channel: Channel, value: T, op: Op<T>, root?: number): Promise<T | undefined> {
   // The caller may change the value after the call, and the operator may change its operands.
-  const snapshot = snapshotOf(channel, value)
+  const sendable = prepareOrCopy(channel, value)
   const isLeaf =
     root !== undefined && root !== channel.rank && handOverOf(channel.rank, channel.size, root).sources.length === 0
-  const own = isLeaf ? snapshot : fromSnapshot(channel, snapshot)
+  const own = isLeaf ? sendable : unprepared(channel, sendable)
   const combine = combineBy(channel, op)
   const facts = { size: channel.size, bytes: knownBytes(value, op) }
   const folded =
@@ -141,7 +141,7 @@ function foldByMessages<T>(channel: Channel, value: T, op: Op<T>, root?: number)
       ? reduceBinomial(channel, own, combine, root)
       : select('allreduce', facts, channel.algorithms) === 'linear'
         ? allreduceLinear(channel, own, combine)
-        : allreduceRecursiveDoubling(channel, own, combine, snapshot)
+        : allreduceRecursiveDoubling(channel, own, combine, sendable)
   return folded
     .then((result) => settle(channel, result, !isBuiltIn(op), verbOf(root)))
     .then((result) => (root === undefined || root === channel.rank ? (result as T) : undefined))
@@ -181,17 +181,17 @@ function allreduceLinearInto(channel: Channel, target: TypedArray, kernel: Kerne
  *                 1   ↔   3
  *             0         ↔     4 -> 1, 2, 3
  *
- * @param snapshot is sent in place of `value`
+ * @param sendable is sent in place of `value`
  */
 export async function allreduceRecursiveDoubling(
   channel: Channel,
   value: unknown,
   combine: Combine,
-  snapshot: unknown = value,
+  sendable: unknown = value,
 ): Promise<unknown> {
   const { rank, size } = channel
   let partial = value
-  let message = snapshot
+  let message = sendable
   for (let span = 1; span < size; span *= 2) {
     const swap = swapOf(rank, size, span)
     if (swap === undefined) continue

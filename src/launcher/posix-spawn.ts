@@ -1,8 +1,8 @@
 /**
  * Starts a process without a fork of this one, by posix_spawn(3) of Linux.
  *
- * Node forks, which stops the event loop for the longer the more memory the program has in buffers. A server may have gigabytes, and its
- * pool starts a process whenever it replaces a rank. Node also reports the status 0 for a process that a real-time signal has killed.
+ * Node forks, and each gigabyte of buffers makes that stop the event loop longer. A server may have several, and its pool starts a
+ * process whenever it replaces a rank. Node also reports the status 0 for a process that a real-time signal has killed.
  */
 import { EventEmitter } from 'node:events'
 import { constants as fileConstants, existsSync } from 'node:fs'
@@ -123,17 +123,10 @@ export function posixSpawn(file: string, words: readonly string[], options: Star
   const sources = stdio.map((stream, index) => pairs[index]?.other ?? stream)
   const { starts, lists, bytes } = writeLists(native, [[path], [cwd], [file, ...words], variables])
   libc.beginActions(at(ACTIONS))
-  const errors = sources.map((source, target) => {
-    if (source === 'ignore') return libc.addOpen(at(ACTIONS), target, at(NO_FILE), target === 0 ? O_RDONLY : O_RDWR, 0)
-    if (source === 'inherit') {
-      // As Node does, because most programs fail on a stream that does not block.
-      libc.control(target, F_SETFL, libc.control(target, F_GETFL, 0) & ~O_NONBLOCK)
-      // Node lets its own streams close when a program starts. A copy to the same number keeps them open.
-      return libc.addCopy(at(ACTIONS), target, target)
-    }
-    // If the program has closed its stdin, a descriptor may have a number that an earlier copy overwrites.
-    return typeof source === 'number' && source >= stdio.length ? libc.addCopy(at(ACTIONS), source, target) : -1
-  })
+  // If the program has closed its stdin, a descriptor may have a number that an earlier stream overwrites.
+  const errors = sources.map((source, target) =>
+    source === 'pipe' || Number(source) < stdio.length ? -1 : addStream(libc, source, target),
+  )
   errors.push(
     libc.addDirectory(at(ACTIONS), starts[1] as number),
     libc.setFlags(at(ATTRIBUTES), RESET_SIGNALS | (options.detached === true ? NEW_SESSION : 0)),
@@ -149,6 +142,18 @@ export function posixSpawn(file: string, words: readonly string[], options: Star
   if (!isStarted) return undefined
   const sockets = pairs.map((pair, index) => pair && new Socket({ fd: pair.own, readable: index > 0, writable: true }))
   return new SpawnedChild(libc, memory.bytes.readInt32LE(RESULTS), sockets)
+}
+
+/** Adds the action that gives the new process this stream. Returns an error number, or 0. */
+function addStream(libc: Libc, source: number | 'ignore' | 'inherit', target: number): number {
+  const actions = libc.memory.address + ACTIONS
+  if (source === 'ignore')
+    return libc.addOpen(actions, target, libc.memory.address + NO_FILE, target === 0 ? O_RDONLY : O_RDWR, 0)
+  if (source !== 'inherit') return libc.addCopy(actions, source, target)
+  // As Node does, because most programs fail on a stream that does not block.
+  libc.control(target, F_SETFL, libc.control(target, F_GETFL, 0) & ~O_NONBLOCK)
+  // Node lets its own streams close when a program starts. A copy to the same number keeps them open.
+  return libc.addCopy(actions, target, target)
 }
 
 /** Writes lists of strings as C has them. Returns the address of each list, and of its first string. */
@@ -215,7 +220,7 @@ class SpawnedChild extends EventEmitter implements Child {
     this.#timer = this.#watched = undefined
   }
 
-  /** @param next milliseconds until the next check. One may follow the descriptor, too: a debugger learns of the end first */
+  /** @param next milliseconds until the next check. A process that has ended may need one, because a debugger learns of its end first */
   #check(next: number): void {
     const { memory, wait } = this.#libc
     // If other native code has collected the process, `wait` fails and leaves this status.

@@ -121,7 +121,8 @@ export class Dealing {
   /** Sends and receives the transfers that concern this rank. Their order is the same on all ranks. */
   async #transfer(transfers: readonly Transfer[], { arrays, rest }: Content): Promise<void> {
     const ranks = this.#ranks
-    const pieces = transfers.flatMap(piecesOf)
+    const isOwn = ({ part, target }: Transfer): boolean => target === ranks.rank || this.#readers[part] === ranks.rank
+    const pieces = transfers.filter(isOwn).flatMap(piecesOf)
     const receives = pieces
       .filter(({ target }) => target === ranks.rank)
       .map(async ({ part, array, offset }) => {

@@ -49,8 +49,8 @@ const PACKER_BYTES = 8192
 /** Up to here a loop is quicker than a call to copy memory. */
 const SMALL_BYTES = 48
 
-/** To encode a value of a tree takes about as long as to copy so many bytes into new memory, and to get that memory as long as `KEEPING`. */
-const [BYTES_PER_TAG, KEEPING] = [128, 8192]
+/** Times, in bytes that could be copied instead: to encode one value of a tree, and to get new memory. */
+const [ENCODING, ALLOCATING] = [128, 8192]
 
 const NO_REST: readonly Uint8Array[] = Object.freeze([])
 
@@ -156,14 +156,14 @@ export class Codec {
   }
 
   /** The same, but a value that is not prepared is copied. */
-  snapshot(value: object): unknown {
+  prepareOrCopy(value: object): unknown {
     const encoding = this.encode(value, FIRST_BYTES)
     return this.#keepIfCostly(encoding) ?? this.#decodeCopy(encoding)
   }
 
   #keepIfCostly({ type, bytes, body, rest, isLasting }: Encoding): Prepared | undefined {
     if (isRaw(type)) return undefined
-    const isCostly = type === Code.graph || (this.#encoder?.tagBytes ?? 0) > (KEEPING + bytes) / BYTES_PER_TAG
+    const isCostly = type === Code.graph || (this.#encoder?.tagBytes ?? 0) > (ALLOCATING + bytes) / ENCODING
     // Each send would copy so long a message into new memory.
     if (!isCostly && bytes <= KEPT_BYTES) return undefined
     const whole = isLasting ? body : joined([body, ...rest], bytes)
