@@ -11,7 +11,7 @@ import { readOr } from '../errors.ts'
 import { mergeHosts, type HostEntry } from './hosts.ts'
 import type { Host, Placement } from './mapping.ts'
 import { UsageError } from './option-table.ts'
-import { readText } from './processes.ts'
+import { limitOf, readText } from './processes.ts'
 import { outputNow } from './spawn.ts'
 
 export interface Machine {
@@ -199,11 +199,6 @@ export function readLimits(): ProcessLimits {
     threads: Math.min(isRoot ? Infinity : limitOf(text, 'Max processes'), threads),
     bytes,
   }
-}
-
-export function limitOf(text: string, name: string): number {
-  const value = new RegExp(`^${name} +(\\d+) `, 'm').exec(text)?.[1]
-  return value === undefined ? Infinity : Number(value)
 }
 
 /** The limits of this process's control groups and of those around them. Version 1 has a hierarchy for each kind of limit. */

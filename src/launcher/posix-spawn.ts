@@ -11,7 +11,7 @@ import { constants, release } from 'node:os'
 import { readOr } from '../errors.ts'
 import { isMainThread } from '../protocol/environment.ts'
 import { loadNative, type DescriptorWatch, type Native } from '../transport/native.ts'
-import { readText } from './processes.ts'
+import { limitOf, readText } from './processes.ts'
 
 /** The values of the event `exit`. */
 export type Exit = [code: number | null, signal: NodeJS.Signals | null]
@@ -94,7 +94,7 @@ function loadLibc(): Libc | false {
     // Before Linux 5.3 there is no pidfd_open, and a filter of system calls may kill a process that tries it.
     (major > 5 || (major === 5 && minor >= 3)) &&
     ['x64', 'arm64'].includes(process.arch) &&
-    Number(/^Max open files +(\d+)/m.exec(readText('/proc/self/limits'))?.[1]) > LOW_LIMIT &&
+    limitOf(readText('/proc/self/limits'), 'Max open files') > LOW_LIMIT &&
     // A worker thread may be terminated. Then nobody would close the descriptors of its children.
     isMainThread &&
     // Node's permission model decides whether the program may start processes.

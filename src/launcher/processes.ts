@@ -12,6 +12,11 @@ export function readText(path: string): string {
   return readOr('', () => readFileSync(path, 'utf8'))
 }
 
+export function limitOf(text: string, name: string): number {
+  const value = new RegExp(`^${name} +(\\d+) `, 'm').exec(text)?.[1]
+  return value === undefined ? Infinity : Number(value)
+}
+
 /** All processes of this host. The highest number comes first, because those of a job are mostly the latest. */
 export function processIds(): number[] {
   const numbers = readOr([], () => readdirSync('/proc')).map(Number)

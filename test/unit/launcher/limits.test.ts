@@ -1,5 +1,6 @@
 import { expect } from 'chai'
-import { judge, limitOf, readGroupLimits, readLimits, type Demand } from '../../../src/launcher/machine.ts'
+import { judge, readGroupLimits, readLimits, type Demand } from '../../../src/launcher/machine.ts'
+import { limitOf } from '../../../src/launcher/processes.ts'
 
 const DEMAND: Demand = { near: 256, ofNode: 256, far: 0, readers: 1, hasFiles: false, sharesMemory: true }
 const LIMITS = { descriptors: 1024, openDescriptors: 22, threads: Infinity, bytes: Infinity }
