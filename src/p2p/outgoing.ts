@@ -1,7 +1,7 @@
 /** Sends that have not left at once, and the memory in which their payloads wait. */
 import type { Transport } from '../transport/transport.ts'
-import { newBytes } from '../wire/new-memory.ts'
-import { byteLengthOf, bytesOf } from '../wire/types.ts'
+import { newBytes, writePieces } from '../wire/new-memory.ts'
+import { byteLengthOf } from '../wire/types.ts'
 import type { CallSite, DescribedSend, Scope } from './operation.ts'
 import type { Outstanding } from './waits.ts'
 
@@ -146,13 +146,7 @@ export class SendBuffer {
     const pieces = [body, ...rest]
     let length = 0
     for (const { byteLength } of pieces) length += byteLength
-    const copy = this.#memory(length)
-    let at = 0
-    for (const piece of pieces) {
-      copy.set(bytesOf(piece), at)
-      at += piece.byteLength
-    }
-    return copy
+    return writePieces(this.#memory(length), pieces)
   }
 
   release(copy: Uint8Array): void {

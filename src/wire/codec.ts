@@ -12,12 +12,12 @@ import { MpiError, readOr } from '../errors.ts'
 import { isInt32, unboxed } from '../unboxed.ts'
 import { bodyOf, memoryOf, type Body, type Memory } from './body.ts'
 import type * as Graph from './graph.ts'
-import { newBytes } from './new-memory.ts'
+import { newBytes, writePieces } from './new-memory.ts'
 import { Parts, partsHead } from './parts.ts'
 import { Code, allocate, checkBytes, isRaw, over, rawCodeOf, take } from './payload.ts'
 import { TreeEncoder } from './tree-encoder.ts'
 import { HEAD_WORDS, KEPT_BYTES, KeyTexts, LONG_COUNT, MESSAGE_SHAPES, TREE_DEPTH, Tag, isKey, padded } from './tree.ts'
-import { byteLengthOf, bytesOf } from './types.ts'
+import { byteLengthOf } from './types.ts'
 
 /** An encoded value. The next `encode` uses the object again. */
 export interface Encoding {
@@ -166,7 +166,7 @@ export class Codec {
     const isCostly = type === Code.graph || (this.#encoder?.tagBytes ?? 0) > (ALLOCATING + bytes) / ENCODING
     // Each send would copy so long a message into new memory.
     if (!isCostly && bytes <= KEPT_BYTES) return undefined
-    const whole = isLasting ? body : joined([body, ...rest], bytes)
+    const whole = isLasting ? body : writePieces(newBytes(bytes), [body, ...rest])
     return new Prepared({ type, bytes, body: whole, rest: NO_REST, isLasting: true })
   }
 
@@ -260,16 +260,6 @@ export class Codec {
 function viewOf(buffer: ArrayBuffer): Uint8Array {
   checkBytes(buffer.byteLength)
   return new Uint8Array(buffer)
-}
-
-function joined(pieces: readonly ArrayBufferView[], bytes: number): Uint8Array {
-  const whole = newBytes(bytes)
-  let at = 0
-  for (const piece of pieces) {
-    whole.set(bytesOf(piece), at)
-    at += piece.byteLength
-  }
-  return whole
 }
 
 /** Not reused: it would keep the caller's memory. */

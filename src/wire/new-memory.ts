@@ -26,6 +26,16 @@ export function newBytes(length: number): Buffer<ArrayBuffer> {
   return inHugePages(Buffer.allocUnsafeSlow(length))
 }
 
+/** Writes the pieces one after the other. Returns `target`. */
+export function writePieces(target: Uint8Array, pieces: readonly ArrayBufferView[]): Uint8Array {
+  let at = 0
+  for (const piece of pieces) {
+    target.set(bytesOf(piece), at)
+    at += piece.byteLength
+  }
+  return target
+}
+
 /** A copy in memory of its own, which is not cleared first. */
 export function copyOfBytes(bytes: Uint8Array): ArrayBuffer {
   const copy = newBytes(bytes.length)
