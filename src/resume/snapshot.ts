@@ -82,7 +82,7 @@ class PiecewiseSerializer extends DefaultSerializer {
     super.writeRawBytes(bytes.length >= LONG ? this.#mark : bytes)
   }
 
-  /** Joined, they are what `DefaultSerializer` would have written. */
+  /** `DefaultDeserializer` reads them when they are joined. */
   releasePieces(): Uint8Array[] {
     let left = this.releaseBuffer()
     const pieces = this.#long.flatMap((bytes) => {

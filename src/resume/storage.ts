@@ -22,7 +22,7 @@ const BLOCK = 64 << 20
 
 /**
  * The memory for the copy of a state. It grows by blocks and keeps them all. Shared memory that is replaced would stay until both threads
- * have collected their garbage, which may take hours.
+ * have collected their garbage.
  */
 class CopyMemory {
   readonly #blocks: Buffer[] = []

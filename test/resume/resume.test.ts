@@ -235,8 +235,8 @@ describe('a loop that goes on from saved state', () => {
         expect(code, stderr).to.equal(143)
         const multiples = stdout.match(/(?<=\] )\S+/g)?.map(Number)
         expect(multiples).to.have.length(size)
-        // Above 2 is garbage that has not been collected yet. Each further copy would add 1.
-        expect(Math.max(...(multiples ?? []))).to.be.below(3.5)
+        // A further copy would add 1. Rows travel in pieces, of which some 150 MB may wait for the garbage collector.
+        expect(Math.max(...(multiples ?? []))).to.be.below(way === 'rows' ? 3.5 : 2.8)
       }
     }).timeout(240_000)
 
