@@ -388,10 +388,9 @@ export class ControlChannel {
     this.#socket = socket
     this.#writer = new ControlWriter(socket, write)
     const decoder = new LineDecoder<RankMessage>(onMessage)
-    socket.setEncoding('utf8')
-    socket.on('data', (text: string) => {
+    socket.on('data', (bytes: Buffer) => {
       try {
-        decoder.push(text)
+        decoder.push(bytes)
       } catch (error) {
         socket.destroy()
         const { code, message } = error as NodeJS.ErrnoException
@@ -408,7 +407,7 @@ export class ControlChannel {
   }
 
   send(messages: readonly AgentMessage[]): void {
-    this.#writer.write(messages.map(encodeLine).join(''))
+    this.#writer.write(messages.flatMap(encodeLine))
   }
 
   /** Asks the rank to end. Returns false if it does not listen any more. */

@@ -4,7 +4,8 @@
  * An agent is a process beside ranks. The agent of a host starts the ranks there. If another launcher has started the ranks,
  * each rank has an agent of its own, its proxy, and the launcher's part is played by the coordinator in the proxy of rank 0.
  *
- * A message is one JSON document. Bytes follow in further frames: output or input of a rank, or what its messages enclose.
+ * A message is one JSON document. Bytes follow in further frames: output or input of a rank, or what its messages enclose. Many
+ * bytes go ahead of their document instead, each frame with a beat.
  */
 import { createHash, createHmac, timingSafeEqual } from 'node:crypto'
 import { createSocket, type Socket } from 'node:dgram'
@@ -12,14 +13,22 @@ import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
 import { isIPv6 } from 'node:net'
 import { readOr } from '../errors.ts'
-import { enclosureOf, type AgentMessage, type Enclosure, type Entry, type RankMessage } from './control.ts'
+import {
+  enclosureOf,
+  lengthOf,
+  slicesOf,
+  type AgentMessage,
+  type Enclosure,
+  type Entry,
+  type RankMessage,
+} from './control.ts'
 import type { RankEnvironment } from './environment.ts'
 import type { Protection } from '../transport/zeromq/keys.ts'
 
 export type StreamName = 'stdout' | 'stderr'
 
 /** Both sides must have the same. */
-export const PROTOCOL = 6
+export const PROTOCOL = 7
 
 /** The one line that the agent of a host reads on its stdin: where the launcher is, and the keys to connect. */
 export interface AgentStart {
@@ -157,14 +166,36 @@ export interface Received<M> {
   readonly bytes: Buffer | undefined
 }
 
-export function encode(message: Order | Report, bytes?: Uint8Array): Uint8Array[] {
-  const frames = bytes === undefined ? [] : [bytes]
-  for (const enclosure of enclosuresOf(message)) {
-    const pieces = enclosure.pieces as readonly Uint8Array[]
-    frames.push(...pieces)
-    enclosure.pieces = pieces.length
+/** ZeroMQ delivers a message only when all of it is there. On a slow network, a longer one would look like silence. */
+const MOST_ENCLOSED = 256 * 1024
+
+const BEAT_DOCUMENT = Buffer.from(JSON.stringify({ type: 'beat' } satisfies Order & Report))
+
+/** Returns messages for ZeroMQ, which must follow each other. The other side passes each of them through its `FramesAhead`. */
+export function encode(message: Order | Report, bytes?: Uint8Array): Uint8Array[][] {
+  const enclosed = enclosuresOf(message).flatMap((enclosure) => {
+    const slices = slicesOf(enclosure.pieces as readonly Uint8Array[], MOST_ENCLOSED)
+    enclosure.pieces = slices.length
+    return slices
+  })
+  const own = [Buffer.from(JSON.stringify(message)), ...(bytes === undefined ? [] : [bytes])]
+  if (lengthOf(enclosed) <= MOST_ENCLOSED) return [[...own, ...enclosed]]
+  return [...enclosed.map((frame) => [BEAT_DOCUMENT, frame]), own]
+}
+
+/** The frames of one connection that have come ahead of their document. */
+export class FramesAhead {
+  readonly #frames: Buffer[] = []
+
+  /** Takes the next message of ZeroMQ. Returns the frames to decode. */
+  pass(frames: readonly Buffer[]): readonly Buffer[] {
+    const [document, frame] = frames
+    if (document === undefined) return frames
+    if (frame === undefined || !document.equals(BEAT_DOCUMENT))
+      return [document, ...this.#frames.splice(0), ...frames.slice(1)]
+    this.#frames.push(frame)
+    return [document]
   }
-  return [Buffer.from(JSON.stringify(message)), ...frames]
 }
 
 function enclosuresOf(message: Order | Report): Enclosure[] {

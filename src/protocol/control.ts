@@ -1,11 +1,10 @@
 /**
  * The control channel between a rank and its agent: a socket pair that the rank inherits as descriptor `ZMPI_CONTROL_FD`. A rank that
- * another program starts, such as npm, does not inherit it and connects to `ZMPI_CONTROL_PATH`. Each line is one JSON document. The end
- * of the stream means that the other side is gone.
+ * another program starts, such as npm, does not inherit it and connects to `ZMPI_CONTROL_PATH`. Each line is one JSON document, and
+ * the bytes of its `Enclosure` may follow it. The end of the stream means that the other side is gone.
  */
-import { closeSync, fstatSync, openSync, readSync, writeFileSync, writeSync } from 'node:fs'
+import { closeSync, fstatSync, ftruncateSync, openSync, readSync, writeFileSync, writeSync } from 'node:fs'
 import type { Socket } from 'node:net'
-import { StringDecoder } from 'node:string_decoder'
 import { readOr } from '../errors.ts'
 import type { Batch } from '../insight/record.ts'
 import type { SavingOrder, SavingReport } from './saving.ts'
@@ -145,10 +144,12 @@ export interface Unreceived {
 
 /** A value of a request or an answer that may have bytes. */
 export interface Enclosure {
-  /** The bytes. A number: so many pieces are beside the document, in the file or in frames. */
+  /** The bytes. A number: so many pieces are beside the document: in the file, behind its line, or in frames. */
   pieces?: readonly Uint8Array[] | number | undefined
   /** A few bytes are in the document, in base64. */
   text?: string | undefined
+  /** Many bytes for which there is no file follow the line. This is their number. */
+  following?: number | undefined
   /** A file for the bytes of the request, and then for those of its answer. The rank has it open. */
   readonly path?: string | undefined
 }
@@ -177,38 +178,52 @@ export const LARGE = 16 * 1024
 /** A process uses memory of this size again and again, while the system has to clear that of larger arrays each time. */
 const PIECE = 64 * 1024
 
-/** Node reads and writes less than 2 GiB at a time, and a text holds less than 512 MiB. */
+/** Node reads and writes less than 2 GiB at a time. */
 export const SLICE = 64 * 2 ** 20
 
-/** Views of at most `SLICE` bytes each. */
-export function slicesOf<B extends Uint8Array>(bytes: B): B[] {
+/** The same bytes as views of at most `most` bytes each. */
+export function slicesOf<B extends Uint8Array>(pieces: readonly B[], most = SLICE): B[] {
   const slices: B[] = []
-  for (let at = 0; at < bytes.length; at += SLICE) slices.push(bytes.subarray(at, at + SLICE) as B)
+  for (const piece of pieces)
+    for (let at = 0; at < piece.length; at += most) slices.push(piece.subarray(at, at + most) as B)
   return slices
 }
 
-function enclose(enclosure: Enclosure): void {
-  const { pieces, path = '' } = enclosure
-  if (typeof pieces !== 'object') return
-  enclosure.pieces = pieces.length
-  const isLarge = pieces.reduce((sum, { length }) => sum + length, 0) >= LARGE
-  try {
-    if (isLarge)
-      return withFile(path, 'w', (file) => pieces.flatMap(slicesOf).forEach((piece) => writeFileSync(file, piece)))
-  } catch {
-    // There is no file, or its rank has died.
-  }
-  enclosure.text = Buffer.concat(pieces).toString('base64')
+export function lengthOf(pieces: readonly Uint8Array[]): number {
+  return pieces.reduce((sum, { length }) => sum + length, 0)
 }
 
-function readPieces(path: string): Uint8Array[] {
+/** Returns the pieces that must follow the line. */
+function enclose(enclosure: Enclosure): readonly Uint8Array[] {
+  const { pieces, path = '' } = enclosure
+  if (typeof pieces !== 'object') return []
+  enclosure.pieces = pieces.length
+  const bytes = lengthOf(pieces)
+  if (bytes < LARGE) {
+    enclosure.text = Buffer.concat(pieces).toString('base64')
+    return []
+  }
+  const slices = slicesOf(pieces)
+  try {
+    withFile(path, 'w', (file) => slices.forEach((slice) => writeFileSync(file, slice)))
+    return []
+  } catch {
+    // There is no file, or its rank has died.
+    enclosure.following = bytes
+    return slices
+  }
+}
+
+/** Empties the file, because its rank may keep it open for long. */
+function takePieces(path: string): Uint8Array[] {
   const pieces: Uint8Array[] = []
-  withFile(path, 'r', (file) => {
+  withFile(path, 'r+', (file) => {
     for (let length = PIECE; length === PIECE;) {
       const piece = Buffer.allocUnsafeSlow(PIECE)
       length = readSync(file, piece)
       pieces.push(piece.subarray(0, length))
     }
+    ftruncateSync(file)
   })
   return pieces
 }
@@ -222,45 +237,81 @@ function withFile(path: string, flags: string, use: (file: number) => void): voi
   }
 }
 
-/** Cuts a stream of text into documents, whatever the chunks. */
+const NEWLINE = 10
+
+/** Cuts a stream of bytes into messages, whatever the chunks. */
 export class LineDecoder<T> {
-  #rest = ''
   readonly #handle: (message: T) => void
+  /** The part of a line that is here, or of the bytes that follow it. */
+  readonly #pieces: Buffer[] = []
+  /** The message whose bytes arrive, and how many of them are missing. */
+  #unfinished: T | undefined
+  #missing = 0
 
   constructor(handle: (message: T) => void) {
     this.#handle = handle
   }
 
-  push(text: string): void {
-    // To search a long document again with each chunk would take minutes.
-    if (!text.includes('\n')) {
-      this.#rest += text
-      return
+  /** @param chunk messages keep its memory, so nobody may change it */
+  push(chunk: Buffer): void {
+    for (let at = 0; at < chunk.length;)
+      at = this.#unfinished === undefined ? this.#addToLine(chunk, at) : this.#addBytes(this.#unfinished, chunk, at)
+  }
+
+  /** Both return where the chunk goes on. */
+  #addToLine(chunk: Buffer, at: number): number {
+    const end = chunk.indexOf(NEWLINE, at)
+    this.#pieces.push(chunk.subarray(at, end < 0 ? undefined : end))
+    if (end < 0) return chunk.length
+    const pieces = this.#pieces.splice(0)
+    const line = String(pieces.length === 1 ? pieces[0] : Buffer.concat(pieces))
+    if (line !== '') this.#read(JSON.parse(line) as T)
+    return end + 1
+  }
+
+  #addBytes(message: T, chunk: Buffer, at: number): number {
+    const piece = chunk.subarray(at, at + this.#missing)
+    this.#pieces.push(piece)
+    this.#missing -= piece.length
+    if (this.#missing === 0) {
+      this.#unfinished = undefined
+      this.#finish(message, this.#pieces.splice(0))
     }
-    const lines = (this.#rest + text).split('\n')
-    this.#rest = lines.pop() ?? ''
-    for (const line of lines) if (line !== '') this.#read(JSON.parse(line) as T)
+    return at + piece.length
   }
 
   #read(message: T): void {
-    const enclosure = enclosureOf(message as RankMessage)
-    if (enclosure?.pieces !== undefined)
-      try {
-        const { text, path = '' } = enclosure
-        const pieces = text === undefined ? readPieces(path) : [Buffer.from(text, 'base64')]
-        Object.assign(enclosure, { pieces, text: undefined, path: undefined })
-      } catch (error) {
-        if ((error as NodeJS.ErrnoException).code === 'EMFILE') throw error
-        // The rank has died, and its request with it.
-        return
-      }
+    const { pieces, text, following, path = '' } = enclosureOf(message as RankMessage) ?? {}
+    if (pieces === undefined) return this.#handle(message)
+    if (text !== undefined) return this.#finish(message, [Buffer.from(text, 'base64')])
+    if (following !== undefined) {
+      if (!Number.isSafeInteger(following) || following <= 0) throw new Error(`a line announces ${following} bytes`)
+      this.#unfinished = message
+      this.#missing = following
+      return
+    }
+    let taken: Uint8Array[]
+    try {
+      taken = takePieces(path)
+    } catch (error) {
+      if ((error as NodeJS.ErrnoException).code === 'EMFILE') throw error
+      // The rank has died, and its request with it.
+      return
+    }
+    this.#finish(message, taken)
+  }
+
+  #finish(message: T, pieces: readonly Uint8Array[]): void {
+    const enclosure = enclosureOf(message as RankMessage) as Enclosure
+    Object.assign(enclosure, { pieces, text: undefined, following: undefined, path: undefined })
     this.#handle(message)
   }
 }
 
-export function encodeLine(message: RankMessage | AgentMessage): string {
-  enclose(enclosureOf(message) ?? {})
-  return `${JSON.stringify(message)}\n`
+/** Returns the line, and views of the message's own bytes if they follow it. */
+export function encodeLine(message: RankMessage | AgentMessage): [line: Buffer, ...following: Uint8Array[]] {
+  const following = enclose(enclosureOf(message) ?? {})
+  return [Buffer.from(`${JSON.stringify(message)}\n`), ...following]
 }
 
 /** The state of a rank, from which the launcher detects deadlocks. All ranks are world ranks, except in texts. */
@@ -310,7 +361,7 @@ export interface OperationState {
 export const MOST_TOLD = 16
 
 /** Writes as many bytes as there is room for, and returns their number. Throws EAGAIN if there is none. */
-export type Write = (bytes: Buffer) => number
+export type Write = (bytes: Uint8Array) => number
 
 /** Milliseconds between two attempts to write to a full channel, or to read from an empty one. */
 const PAUSE = 5
@@ -319,21 +370,24 @@ export function pauseProcess(): void {
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, PAUSE)
 }
 
+/** Short pieces that wait are joined up to so many bytes, which saves system calls. */
+const JOINED = 2 ** 20
+
 /** Writes without the socket, which Node would close if the other side has gone. Then the last messages of that side would be lost. */
 export class ControlWriter {
   readonly #write: Write
-  #rest: Buffer = Buffer.alloc(0)
-  /** Texts that follow the rest. To append each of them would copy all that waits. */
-  readonly #later: Buffer[] = []
+  #rest: Uint8Array = Buffer.alloc(0)
+  /** Pieces that follow the rest. To append each of them would copy all that waits. */
+  readonly #later: Uint8Array[] = []
   #timer: NodeJS.Timeout | undefined
 
   constructor(socket: Socket, write: Write = (bytes) => writeSync(descriptorOf(socket), bytes)) {
     this.#write = write
   }
 
-  /** Writes as far as there is room, and the rest a little later. Drops the text if the other side has gone. */
-  write(text: string): void {
-    this.#later.push(Buffer.from(text))
+  /** Writes as far as there is room, and the rest a little later, so nobody may change the pieces. Drops them if the other side has gone. */
+  write(pieces: readonly Uint8Array[]): void {
+    for (const piece of pieces) this.#later.push(piece)
     if (this.#timer === undefined) this.#try()
   }
 
@@ -351,7 +405,7 @@ export class ControlWriter {
     let hasWritten = false
     try {
       for (; this.#rest.length > 0 || this.#later.length > 0; hasWritten = true) {
-        if (this.#rest.length === 0) this.#rest = Buffer.concat(this.#later.splice(0))
+        if (this.#rest.length === 0) this.#rest = this.#takeNext()
         this.#rest = this.#rest.subarray(this.#write(this.#rest))
       }
     } catch (error) {
@@ -365,13 +419,19 @@ export class ControlWriter {
       this.#later.length = 0
     }
   }
+
+  #takeNext(): Uint8Array {
+    let bytes = 0
+    const count = this.#later.findIndex(({ length }) => (bytes += length) > JOINED)
+    const pieces = this.#later.splice(0, count < 0 ? Infinity : Math.max(count, 1))
+    return pieces.length === 1 ? (pieces[0] as Uint8Array) : Buffer.concat(pieces)
+  }
 }
 
 /** The rank's end. It does not keep the process alive. `sendNow` first writes all earlier messages, so no line is ever torn. */
 export class ControlClient {
   readonly #socket: Socket
   readonly #writer: ControlWriter
-  readonly #text = new StringDecoder()
   readonly #decoder = new LineDecoder<AgentMessage>((message) => this.#messages.push(message))
   /** Messages that have arrived and were not passed on yet. */
   readonly #messages: AgentMessage[] = []
@@ -388,7 +448,7 @@ export class ControlClient {
       this.#onClosed?.()
     }
     socket.on('data', (bytes: Buffer) => {
-      this.#decoder.push(this.#text.write(bytes))
+      this.#decoder.push(bytes)
       this.#deliver()
     })
     socket.on('error', ended)
@@ -414,7 +474,7 @@ export class ControlClient {
       try {
         const length = readSync(descriptorOf(this.#socket), bytes)
         if (length === 0) break
-        this.#decoder.push(this.#text.write(bytes.subarray(0, length)))
+        this.#decoder.push(Buffer.from(bytes.subarray(0, length)))
       } catch (error) {
         if (!waits || (error as NodeJS.ErrnoException).code !== 'EAGAIN') break
         pauseProcess()
@@ -426,8 +486,10 @@ export class ControlClient {
     return message
   }
 
+  /** The caller may change the bytes of the message afterwards. */
   send(message: RankMessage): void {
-    this.#writer.write(encodeLine(message))
+    const [line, ...following] = encodeLine(message)
+    this.#writer.write([line, ...following.map((piece) => Buffer.from(piece))])
   }
 
   /** Writes before the call returns: for a process that is about to exit. Waits while the agent reads. */

@@ -187,7 +187,7 @@ export class PoolConnection {
       }
     if (this.#post(bytes, at, markOf(this.#sent++))) return
     if (at <= SLICE) this.#write(bytes, at)
-    else for (const slice of slicesOf(bytes)) this.#write(slice, slice.length)
+    else for (const slice of slicesOf([bytes])) this.#write(slice, slice.length)
   }
 
   /** Puts a message into the other side's mailbox. Returns false if that is not open for it. */

@@ -154,7 +154,7 @@ export function unpackItem(item: Pick<Item, 'type' | 'pieces'> | Copy): unknown 
 /** Returns the number of bytes that were read. */
 function readInto(file: number, target: Uint8Array, at: number): number {
   let read = 0
-  for (const slice of slicesOf(target)) read += fs.readSync(file, slice, 0, slice.length, at + read)
+  for (const slice of slicesOf([target])) read += fs.readSync(file, slice, 0, slice.length, at + read)
   return read
 }
 
@@ -164,7 +164,7 @@ export function recordsIn(file: number) {
     set(at: number, { type, length, pieces }: Encoded): void {
       const isLong = length > SLICE
       let written = fs.writevSync(file, [Float64Array.of(type, length), ...(isLong ? [] : pieces)], at)
-      if (isLong) for (const slice of pieces.flatMap(slicesOf)) written += fs.writevSync(file, [slice], at + written)
+      if (isLong) for (const slice of slicesOf(pieces)) written += fs.writevSync(file, [slice], at + written)
       if (written !== length) throw new Error(`no memory for a value of ${length} bytes`)
     },
     get(at: number): Copy {

@@ -116,7 +116,7 @@ export const controlLines: Target = {
   attack: (random) => {
     const bytes = Buffer.from(spoil(LINES, random))
     try {
-      new LineDecoder<object>((message) => void JSON.stringify(message)).push(bytes.toString())
+      new LineDecoder<object>((message) => void JSON.stringify(message)).push(bytes)
       decode([bytes])
     } catch (error) {
       // Whoever reads it gives the connection up at any error.

@@ -124,6 +124,12 @@ export class Hosts {
     execFileSync('bridge', ['link', 'set', 'dev', this.#link(host), 'state', isBlocked ? '0' : '3'], BOUNDED)
   }
 
+  /** Limits what a host sends, as in `40mbit`. Without a rate, it lifts the limit. */
+  throttle(host: number, rate?: string): void {
+    const words = rate === undefined ? ['del'] : ['add', 'tbf', 'rate', rate, 'burst', '64k', 'latency', '50ms']
+    execFileSync('tc', ['-n', this.#namespace(host), 'qdisc', ...words.toSpliced(1, 0, 'dev', 'eth0', 'root')], BOUNDED)
+  }
+
   /** Loses what one host sends to another, as a firewall does. The other direction works. */
   lose(from: number, to: number): void {
     const nobody = ['lladdr', '02:00:00:00:00:01', 'nud', 'permanent']

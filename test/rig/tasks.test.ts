@@ -9,6 +9,18 @@ describeRig('tasks on three hosts', (rig) => {
     expect(await rig.hosts.leftovers()).to.deep.equal([])
   })
 
+  it('keep a host whose result takes five leases to arrive', async () => {
+    const settings = { hosts: 'h1', sshArguments: rig.hosts.sshArguments, lease: 1 }
+    rig.hosts.throttle(1, '16mbit')
+    try {
+      const job = rig.command([process.execPath, program('large-result.mjs'), JSON.stringify(settings)])
+      expect(await job.ended, job.stderr).to.equal(0)
+      expect(job.stdout).to.equal('10000000\n')
+    } finally {
+      rig.hosts.throttle(1)
+    }
+  })
+
   it('lose only the calls of a host that is cut off, and use it again when it is back', async () => {
     const settings = { hosts: 'h1,h2,h3', ranks: 3, sshArguments: rig.hosts.sshArguments, lease: 1 }
     const job = rig.command([process.execPath, program('started-pool.mjs'), JSON.stringify(settings)])

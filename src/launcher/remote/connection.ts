@@ -4,10 +4,10 @@ import { Readable, Writable } from 'node:stream'
 import type { Keys, Protection } from '../../transport/zeromq/keys.ts'
 import { Hub, Spoke, type Frames } from '../../transport/zeromq/sockets.ts'
 import { hostOf, portOf } from './addresses.ts'
-import { Heartbeat, HeartbeatEcho, Lease, decode, encode } from '../../protocol/agents.ts'
+import { FramesAhead, Heartbeat, HeartbeatEcho, Lease, decode, encode } from '../../protocol/agents.ts'
 import type { AgentStart, Order, Received, Report, StreamMessage } from '../../protocol/agents.ts'
 
-/** The longest string of V8. A message can hold a large item of a queue. */
+/** The longest string of V8, and so the longest document. */
 const LARGEST_MESSAGE = 512 * 1024 * 1024
 
 /** Milliseconds between two pauses in which a program may end although agents are connected, and the length of such a pause. */
@@ -46,7 +46,7 @@ export class AgentConnections {
   }
 
   send(name: string, order: Order, bytes?: Uint8Array): void {
-    if (!this.#isClosed) this.#hub.send(name, encode(order, bytes))
+    if (!this.#isClosed) for (const frames of encode(order, bytes)) this.#hub.send(name, frames)
   }
 
   /** Passes on what arrives until `close`. Without frames, that connection has ended. `isBackground`: this process may end meanwhile. */
@@ -54,11 +54,16 @@ export class AgentConnections {
     take: (name: string, frames: readonly Buffer[] | undefined) => void | Promise<void>,
     isBackground = false,
   ): Promise<void> {
+    const aheadOf = new Map<string, FramesAhead>()
     try {
       for (;;) {
-        const [name, ...frames] = await (isBackground ? this.#receiveInBackground() : this.#hub.receive())
+        const [sender, ...frames] = await (isBackground ? this.#receiveInBackground() : this.#hub.receive())
+        const name = sender?.toString() ?? ''
         const isEnd = frames.length === 1 && frames[0]?.length === 0
-        await take(name?.toString() ?? '', isEnd ? undefined : frames)
+        const ahead = aheadOf.get(name) ?? new FramesAhead()
+        if (isEnd) aheadOf.delete(name)
+        else aheadOf.set(name, ahead)
+        await take(name, isEnd ? undefined : ahead.pass(frames))
       }
     } catch (error) {
       // A pending receive rejects when its socket is closed.
@@ -100,6 +105,7 @@ interface LauncherConnectionOptions
 export class LauncherConnection {
   readonly #options: LauncherConnectionOptions
   readonly #spoke: Spoke
+  readonly #ahead = new FramesAhead()
   #lease: Lease | undefined
   #heartbeat: Heartbeat | undefined
   /** Beats since the launcher's last message. */
@@ -116,11 +122,11 @@ export class LauncherConnection {
   }
 
   send(report: Report, bytes?: Uint8Array): void {
-    if (!this.#isClosed) this.#spoke.send(encode(report, bytes))
+    if (!this.#isClosed) for (const frames of encode(report, bytes)) this.#spoke.send(frames)
   }
 
   async receive(): Promise<Received<Order>> {
-    const received = decode<Order>(await this.#spoke.receive())
+    const received = decode<Order>(this.#ahead.pass(await this.#spoke.receive()))
     this.#lease?.heard()
     this.#unanswered = 0
     return received

@@ -14,7 +14,7 @@ describe("the rank's end of the control channel", () => {
     const channel = child.stdio[3] as Duplex
     const heard: RankMessage[] = []
     const decoder = new LineDecoder<RankMessage>((message) => heard.push(message))
-    channel.setEncoding('utf8').on('data', (text: string) => decoder.push(text))
+    channel.on('data', (bytes: Buffer) => decoder.push(bytes))
     expect((await Promise.all([exited, once(channel, 'close')]))[0]).to.deep.equal([3, null])
     expect(
       heard.slice(0, -1).map((message) => (message.type === 'where' ? message.ranks[0] : undefined)),

@@ -1,12 +1,14 @@
 import { expect } from 'chai'
-import { mkdtempSync, rmSync } from 'node:fs'
+import { mkdtempSync, rmSync, statSync } from 'node:fs'
 import { Socket } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import {
+  ControlClient,
   ControlWriter,
   encodeLine,
   enclosureOf,
+  lengthOf,
   LineDecoder,
   type AgentMessage,
   type RankMessage,
@@ -29,19 +31,21 @@ const MESSAGES: readonly (RankMessage | AgentMessage)[] = [
   { type: 'abort', code: 3, reason: 'line one\nline two\r\n"quoted"' },
   { type: 'gone', rank: 4, how: 'failed', detail: '', sent: 7 },
 ]
-const STREAM = MESSAGES.map(encodeLine).join('')
+const STREAM = Buffer.concat(MESSAGES.flatMap(encodeLine))
+
+const streamOf = (message: RankMessage | AgentMessage): Buffer => Buffer.concat(encodeLine(message))
 
 describe('control channel', () => {
   for (const size of [1, 2, 7, 64, STREAM.length])
-    it(`reads every message once and in order from pieces of ${size} characters`, () => {
+    it(`reads every message once and in order from pieces of ${size} bytes`, () => {
       const read: unknown[] = []
       const decoder = new LineDecoder<unknown>((message) => read.push(message))
-      for (let at = 0; at < STREAM.length; at += size) decoder.push(STREAM.slice(at, at + size))
+      for (let at = 0; at < STREAM.length; at += size) decoder.push(STREAM.subarray(at, at + size))
       expect(read).to.deep.equal(MESSAGES)
     })
 
   it('keeps a message on one line, whatever its text', () => {
-    for (const message of MESSAGES) expect(encodeLine(message).indexOf('\n')).to.equal(encodeLine(message).length - 1)
+    for (const message of MESSAGES) expect(streamOf(message).indexOf('\n')).to.equal(streamOf(message).length - 1)
   })
 
   for (const length of [0, 3, 16 * 1024, 1_000_000])
@@ -51,31 +55,77 @@ describe('control channel', () => {
       const item = () => ({ pieces: [new Uint8Array(length).fill(10), Buffer.from('end')] })
       const read: (RankMessage | AgentMessage)[] = []
       const decoder = new LineDecoder<RankMessage | AgentMessage>((message) => read.push(message))
-      decoder.push(encodeLine({ type: 'request', number: 0, content: { values: [[], { ...item(), path }] } }))
-      decoder.push(encodeLine({ type: 'answer', number: 0, content: { ...item(), path } }))
+      decoder.push(streamOf({ type: 'request', number: 0, content: { values: [[], { ...item(), path }] } }))
+      decoder.push(streamOf({ type: 'answer', number: 0, content: { ...item(), path } }))
       // Without a file
-      decoder.push(encodeLine({ type: 'answer', number: 1, content: item() }))
+      decoder.push(streamOf({ type: 'answer', number: 1, content: item() }))
+      expect(statSync(path, { throwIfNoEntry: false })?.size ?? 0, 'bytes left in the file').to.equal(0)
       rmSync(directory, { recursive: true })
       const bytes = read.map((message) => Buffer.concat(enclosureOf(message)?.pieces as Uint8Array[]))
       expect(bytes.map((each) => each.equals(Buffer.concat(item().pieces)))).to.deep.equal([true, true, true])
     })
 
+  for (const size of [1, 7, 20_000, 2 ** 20])
+    it(`reads the bytes behind lines, and the messages behind them, from pieces of ${size} bytes`, () => {
+      const bytes = Buffer.alloc(30_000, '{"type":"abort"}\nü')
+      const answer = (): Buffer => streamOf({ type: 'answer', number: 0, content: { pieces: [bytes] } })
+      const stream = Buffer.concat([answer(), answer(), STREAM])
+      const read: AgentMessage[] = []
+      const decoder = new LineDecoder<AgentMessage>((message) => read.push(message))
+      for (let at = 0; at < stream.length; at += size) decoder.push(stream.subarray(at, at + size))
+      for (const message of read.splice(0, 2))
+        expect(Buffer.concat(enclosureOf(message)?.pieces as Buffer[]).equals(bytes)).to.equal(true)
+      expect(read).to.deep.equal(MESSAGES)
+    })
+
+  it('passes on more bytes than a text or a Buffer holds, where there is no file', () => {
+    const pieces = Array<Buffer>(5000).fill(Buffer.alloc(2 ** 20))
+    const read: AgentMessage[] = []
+    const decoder = new LineDecoder<AgentMessage>((message) => read.push(message))
+    const writer = new ControlWriter(new Socket(), (bytes) => {
+      decoder.push(bytes as Buffer)
+      return bytes.length
+    })
+    writer.write(encodeLine({ type: 'answer', number: 0, content: { pieces } }))
+    expect(read.map((message) => lengthOf(enclosureOf(message)?.pieces as Buffer[]))).to.deep.equal([5000 * 2 ** 20])
+  })
+
+  it('sends the bytes of a request as they were, though the rank changes them while the channel is full', () => {
+    const read: RankMessage[] = []
+    const decoder = new LineDecoder<RankMessage>((message) => read.push(message))
+    let isFull = true
+    const client = new ControlClient(new Socket(), (bytes) => {
+      if (isFull) throw Object.assign(new Error('full'), { code: 'EAGAIN' })
+      decoder.push(Buffer.from(bytes))
+      return bytes.length
+    })
+    const bytes = Buffer.alloc(2 ** 21, 1)
+    client.send({ type: 'request', number: 0, content: { reply: { pieces: [bytes] } } })
+    bytes.fill(2)
+    isFull = false
+    client.sendNow({ type: 'running' })
+    const [request] = read as [RankMessage]
+    expect(Buffer.concat(enclosureOf(request)?.pieces as Buffer[]).equals(bytes.fill(1))).to.equal(true)
+  })
+
   it('drops a request of a rank that has died with the bytes', () => {
     const read: unknown[] = []
     const decoder = new LineDecoder<RankMessage>((message) => read.push(message))
-    decoder.push('{"type":"request","number":0,"content":{"values":[{"pieces":1,"path":"/proc/0/fd/3"}]}}\n')
+    decoder.push(
+      Buffer.from('{"type":"request","number":0,"content":{"values":[{"pieces":1,"path":"/proc/0/fd/3"}]}}\n'),
+    )
     expect(read).to.deep.equal([])
   })
 
   it('says nothing of a message whose end has not come', () => {
     const read: unknown[] = []
     const decoder = new LineDecoder<unknown>((message) => read.push(message))
-    decoder.push(STREAM.slice(0, -1))
+    decoder.push(STREAM.subarray(0, -1))
     expect(read).to.have.length(MESSAGES.length - 1)
   })
 
   it('keeps thousands of lines in order while it is full, and does not slow down', () => {
-    const written: Buffer[] = []
+    const written: Uint8Array[] = []
     let room = 150
     const writer = new ControlWriter(new Socket(), (bytes) => {
       if (room === 0) throw Object.assign(new Error('full'), { code: 'EAGAIN' })
@@ -86,7 +136,7 @@ describe('control channel', () => {
     })
     const lines = Array.from({ length: 50_000 }, (_, n) => `${n}\n`.padStart(100))
     const seconds = cpuSecondsOf(() => {
-      for (const line of lines) writer.write(line)
+      for (const line of lines) writer.write([Buffer.from(line)])
     })
     room = 2 ** 30
     writer.finishNow()
@@ -96,11 +146,11 @@ describe('control channel', () => {
 
   it('passes over empty lines', () => {
     const read: unknown[] = []
-    new LineDecoder<unknown>((message) => read.push(message)).push('\n\n{"a":1}\n\n')
+    new LineDecoder<unknown>((message) => read.push(message)).push(Buffer.from('\n\n{"a":1}\n\n'))
     expect(read).to.deep.equal([{ a: 1 }])
   })
 
   it('throws at a line that is no JSON', () => {
-    expect(() => new LineDecoder(() => undefined).push('{"type":\n')).to.throw(SyntaxError)
+    expect(() => new LineDecoder(() => undefined).push(Buffer.from('{"type":\n'))).to.throw(SyntaxError)
   })
 })

@@ -47,19 +47,19 @@ describe('the coordinator of ranks that another launcher has started', function 
     }
     const junk = async () => {
       await isRefused([Buffer.from('no JSON')], 'cannot make out')
-      await isRefused(encode({ type: 'register' } as Report), 'does not say who comes')
+      await isRefused(encode({ type: 'register' } as Report).flat(), 'does not say who comes')
       const { token: _, ...rest } = REGISTRATION
-      await isRefused(encode(rest as Report), 'does not say who comes')
+      await isRefused(encode(rest as Report).flat(), 'does not say who comes')
     }
     await junk()
-    await isRefused(encode({ ...REGISTRATION, token: 'other' }), 'knows of another one')
+    await isRefused(encode({ ...REGISTRATION, token: 'other' }).flat(), 'knows of another one')
     const proxy = connect('proxy')
-    proxy.send(encode(REGISTRATION))
+    proxy.send(encode(REGISTRATION).flat())
     expect((await hear(proxy)).type).to.equal('welcome')
     expect((await hear(proxy)).type).to.equal('adopt')
     await junk()
-    await isRefused(encode({ ...REGISTRATION, rank: 7 }), 'all ranks of the job have come already')
-    proxy.send(encode({ type: 'ended', rank: 0, code: 0 }))
+    await isRefused(encode({ ...REGISTRATION, rank: 7 }).flat(), 'all ranks of the job have come already')
+    proxy.send(encode({ type: 'ended', rank: 0, code: 0 }).flat())
     expect(await ended).to.equal(0)
     proxy.close()
     stranger.close()

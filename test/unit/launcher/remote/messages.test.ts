@@ -1,5 +1,11 @@
 import { expect } from 'chai'
-import { decode, encode, type Order, type Report } from '../../../../src/protocol/agents.ts'
+import { decode, encode, FramesAhead, type Order, type Report } from '../../../../src/protocol/agents.ts'
+import { enclosureOf, lengthOf, type RankMessage } from '../../../../src/protocol/control.ts'
+
+/** All that the other side receives. */
+function arrivalsOf(message: Order | Report, bytes?: Buffer, ahead = new FramesAhead()) {
+  return encode(message, bytes).map((frames) => decode(ahead.pass(frames.map((frame) => Buffer.from(frame)))))
+}
 
 const received = (item: { readonly pieces: readonly Uint8Array[] }) => ({
   ...item,
@@ -13,16 +19,10 @@ describe('messages between hosts', () => {
       rank: 3,
       messages: [{ type: 'at', rank: 1, address: 'tcp://[::1]:5', host: 'ü' }],
     }
-    expect(decode<Order>(encode(order).map((frame) => Buffer.from(frame)))).to.deep.equal({
-      message: order,
-      bytes: undefined,
-    })
+    expect(arrivalsOf(order)).to.deep.equal([{ message: order, bytes: undefined }])
     const report: Report = { type: 'piece', rank: 0, stream: 'stderr' }
     const bytes = Buffer.from([0, 255, 10])
-    expect(decode<Report>(encode(report, bytes).map((frame) => Buffer.from(frame)))).to.deep.equal({
-      message: report,
-      bytes,
-    })
+    expect(arrivalsOf(report, bytes)).to.deep.equal([{ message: report, bytes }])
   })
 
   it('carry the bytes that belong to requests and answers', () => {
@@ -33,7 +33,7 @@ describe('messages between hosts', () => {
       { type: 'answer', number: 2, content: item(2) },
     ] as const
     const request = { type: 'request', number: 0, content: { values: [[], item(3)] } } as const
-    const there = (message: Order | Report) => decode(encode(message).map((frame) => Buffer.from(frame))).message
+    const there = (message: Order | Report) => arrivalsOf(message)[0]?.message
     expect(there({ type: 'tell', rank: 0, messages: structuredClone(messages) })).to.deep.equal({
       type: 'tell',
       rank: 0,
@@ -46,6 +46,22 @@ describe('messages between hosts', () => {
       rank: 0,
       message: { ...request, content: { values: [[], received(item(3))] } },
     })
+  })
+
+  it('show that their sender lives while a large value is under way', () => {
+    const bytes = Buffer.from(Uint32Array.from({ length: 2 ** 20 }, (_, i) => i).buffer)
+    const said = (): Report => {
+      const reply = { pieces: [bytes.subarray(0, 5), bytes.subarray(5)] }
+      return { type: 'said', rank: 0, message: { type: 'request', number: 0, content: { reply } } }
+    }
+    expect(Math.max(...encode(said()).map(lengthOf))).to.be.below(300_000)
+    const ahead = new FramesAhead()
+    for (const report of [said(), said()]) {
+      const arrived = arrivalsOf(report, undefined, ahead).map(({ message }) => message)
+      const { message } = arrived.pop() as { readonly message: RankMessage }
+      expect(Buffer.concat(enclosureOf(message)?.pieces as Buffer[]).equals(bytes)).to.equal(true)
+      expect(new Set(arrived.map(({ type }) => type))).to.deep.equal(new Set(['beat']))
+    }
   })
 
   for (const [what, frames] of [
