@@ -193,6 +193,13 @@ export function lengthOf(pieces: readonly Uint8Array[]): number {
   return pieces.reduce((sum, { length }) => sum + length, 0)
 }
 
+/** Removes the first pieces, as far as they have at most `most` bytes together, and returns them. It takes at least one. */
+export function takeFirst<B extends Uint8Array>(pieces: B[], most: number): B[] {
+  let bytes = 0
+  const count = pieces.findIndex(({ length }) => (bytes += length) > most)
+  return pieces.splice(0, count < 0 ? Infinity : Math.max(count, 1))
+}
+
 /** Returns the pieces that must follow the line. */
 function enclose(enclosure: Enclosure): readonly Uint8Array[] {
   const { pieces, path = '' } = enclosure
@@ -421,9 +428,7 @@ export class ControlWriter {
   }
 
   #takeNext(): Uint8Array {
-    let bytes = 0
-    const count = this.#later.findIndex(({ length }) => (bytes += length) > JOINED)
-    const pieces = this.#later.splice(0, count < 0 ? Infinity : Math.max(count, 1))
+    const pieces = takeFirst(this.#later, JOINED)
     return pieces.length === 1 ? (pieces[0] as Uint8Array) : Buffer.concat(pieces)
   }
 }

@@ -9,12 +9,12 @@ import { writeSync } from 'node:fs'
 import type { Socket } from 'node:net'
 import { join } from 'node:path'
 import { descriptorOf } from '../node-internals.ts'
-import { LARGE, SLICE, slicesOf, type Enclosure, type StateRequest } from '../protocol/control.ts'
+import { LARGE, type Enclosure, type StateRequest } from '../protocol/control.ts'
 import { loadNative, type Native } from '../transport/native.ts'
 import type { FileOffer } from '../transport/shared-memory/memory-file.ts'
 import type { ShareRequest } from './pool-state.ts'
 import { RoomFile } from './rooms.ts'
-import { codec, encodeRecord, HEAD_BYTES as RECORD_HEAD, type Encoded, type Item } from './values.ts'
+import { codec, encodeRecord, HEAD_BYTES as RECORD_HEAD, IncomingValue, joinPieces, type Encoded, type Item } from './values.ts'
 
 /** The topics of messages. In brackets: its number, and its value. The first seven belong to a piece, whose id they have. */
 export const Topic = Object.freeze({
@@ -80,12 +80,18 @@ export function writeTo(socket: Socket, bytes: Buffer, length = bytes.length): b
     // The socket's own `write` would destroy it, with all that the other side has sent before its end. After other errors, it waits for room.
     if ((error as NodeJS.ErrnoException).code === 'EPIPE') return false
   }
-  if (written < length) socket.write(Buffer.from(bytes.subarray(written, length)))
+  if (written < length) socket.write(lastingPart(bytes, written, length))
   return true
 }
 
+/** A part of the bytes that `WriteBytes` gets, which no later message overwrites. */
+export function lastingPart(bytes: Buffer, from: number, to: number): Buffer {
+  const part = bytes.subarray(from, to)
+  return bytes.length > LARGE ? part : Buffer.from(part)
+}
+
 /** Five numbers: kind, id, number, and of the value its type and the bytes that follow. A type below 0 is the room of the value, negated. */
-const HEAD_BYTES = 40
+const [HEAD_BYTES, TYPE_AT, SIZE_AT] = [40, 24, 32]
 /** This word of the file's table tells which piece the rank may begin, or is 0. The side that clears it gets the piece. */
 const SENT = 0
 const markOf = (id: number): number => (id % 2 ** 30) + 1
@@ -100,7 +106,7 @@ const MAILBOXES = { pool: { state: 16, at: LARGE }, rank: { state: 32, at: 2 * L
 type Side = keyof typeof MAILBOXES
 type Mailbox = (typeof MAILBOXES)[Side]
 
-/** Gets at most `SLICE` bytes. The next message overwrites them. */
+/** Gets at most `SLICE` bytes. The next message may overwrite a buffer of up to `LARGE` bytes. */
 export type WriteBytes = (bytes: Buffer, length: number) => void
 type OnMessage = (kind: number, id: number, number: number, value: () => unknown) => void
 
@@ -110,10 +116,10 @@ export class PoolConnection {
   /** A value goes through the stream if the file has no free room, or if only this side has it open. */
   #file: RoomFile | undefined
   readonly #bytes = Buffer.allocUnsafeSlow(LARGE)
-  /** The part of an unfinished message that is here, and how much of it is needed to go on. */
-  #chunks: Buffer[] = []
-  #length = 0
-  #wanted = 0
+  /** The head of an unfinished message, and how many of its bytes are here. When all are, the value arrives. */
+  readonly #head = Buffer.alloc(HEAD_BYTES)
+  #headLength = 0
+  #incoming: IncomingValue | undefined
   readonly #inbox: Mailbox
   readonly #outbox: Mailbox
   /** Messages, whichever way they took. */
@@ -177,24 +183,28 @@ export class PoolConnection {
     const room = isForFile ? this.#file?.store(record) : undefined
     if (kind <= Topic.items && words !== undefined) Atomics.store(words, SENT, markOf(id))
     const size = room === undefined ? length - RECORD_HEAD : 0
-    const bytes = HEAD_BYTES + size > LARGE ? Buffer.allocUnsafeSlow(HEAD_BYTES + size) : this.#bytes
+    const bytes = this.#bytes
     let at = 0
     for (const word of [kind, id, number, room === undefined ? type : -room, size]) at = bytes.writeDoubleLE(word, at)
+    if (at + size > LARGE) {
+      const slices = joinPieces([bytes.subarray(0, at), ...pieces])
+      this.#sent++
+      for (const slice of slices) this.#write(slice, slice.length)
+      return
+    }
     if (room === undefined)
       for (const piece of pieces) {
         bytes.set(piece, at)
         at += piece.length
       }
-    if (this.#post(bytes, at, markOf(this.#sent++))) return
-    if (at <= SLICE) this.#write(bytes, at)
-    else for (const slice of slicesOf([bytes])) this.#write(slice, slice.length)
+    if (!this.#post(bytes, at, markOf(this.#sent++))) this.#write(bytes, at)
   }
 
   /** Puts a message into the other side's mailbox. Returns false if that is not open for it. */
   #post(bytes: Buffer, length: number, mark: number): boolean {
     const { state, at } = this.#outbox
     const table = this.#file?.table
-    if (length > LARGE || table?.words[state] !== mark) return false
+    if (table?.words[state] !== mark) return false
     bytes.copy(table.bytes, at, 0, length)
     return Atomics.compareExchange(table.words, state, mark, -length) === mark
   }
@@ -237,44 +247,53 @@ export class PoolConnection {
   /** Takes the next bytes of the stream, which may be overwritten afterwards. */
   receive(bytes: Buffer, length = bytes.length): void {
     this.collect()
-    if (this.#length > 0) {
-      this.#keep(bytes, 0, length)
-      if (this.#length < this.#wanted) return
-      bytes = Buffer.concat(this.#chunks.splice(0))
-      length = bytes.length
-      this.#length = 0
-    }
     this.#read(bytes, 0, length)
   }
 
   /** Passes the whole messages on, and keeps the rest. */
-  #read(bytes: Buffer, at: number, length: number): void {
+  #read(bytes: Buffer, at: number, end: number): void {
     this.#wasQuick = performance.now() < this.#deadline
-    for (this.#wanted = HEAD_BYTES; length - at >= this.#wanted; this.#wanted = HEAD_BYTES) {
-      const size = bytes.readDoubleLE(at + 32)
-      this.#wanted += size
-      if (length - at < this.#wanted) break
-      const kind = bytes.readDoubleLE(at)
-      const id = bytes.readDoubleLE(at + 8)
-      const number = bytes.readDoubleLE(at + 16)
-      const type = bytes.readDoubleLE(at + 24)
+    while (at < end) {
+      const size = this.#headLength === 0 && end - at >= HEAD_BYTES ? bytes.readDoubleLE(at + SIZE_AT) : Infinity
+      if (at + HEAD_BYTES + size > end) {
+        at = this.#keep(bytes, at, end)
+        continue
+      }
+      const type = bytes.readDoubleLE(at + TYPE_AT)
       const body = { bytes, offset: at + HEAD_BYTES, owned: false, memory: undefined }
-      at += this.#wanted
-      const value = type < 0 ? undefined : codec.unpack(type, body, size)
-      this.#received++
-      this.#onMessage(kind, id, number, () => (type < 0 ? this.#load(-type) : value))
+      this.#passOn(bytes, at, type < 0 ? undefined : codec.unpack(type, body, size))
+      at += HEAD_BYTES + size
     }
-    if (at < length) this.#keep(bytes, at, length)
+  }
+
+  /** Keeps the next part of a message that does not come at once. Returns where the bytes go on. */
+  #keep(bytes: Buffer, at: number, end: number): number {
+    const head = this.#head
+    const copied = bytes.copy(head, this.#headLength, at, end)
+    this.#headLength += copied
+    if (this.#headLength < HEAD_BYTES) return end
+    const type = head.readDoubleLE(TYPE_AT)
+    const incoming = (this.#incoming ??= new IncomingValue(type, head.readDoubleLE(SIZE_AT)))
+    const next = Math.min(end, at + copied + incoming.missing)
+    incoming.add(bytes.subarray(at + copied, next))
+    if (incoming.missing > 0) return end
+    this.#headLength = 0
+    this.#incoming = undefined
+    this.#passOn(head, 0, type < 0 ? undefined : incoming.decode())
+    return next
+  }
+
+  /** @param value undefined if it is in a room */
+  #passOn(head: Buffer, at: number, value: unknown): void {
+    const type = head.readDoubleLE(at + TYPE_AT)
+    this.#received++
+    const valueOf = (): unknown => (type < 0 ? this.#load(-type) : value)
+    this.#onMessage(head.readDoubleLE(at), head.readDoubleLE(at + 8), head.readDoubleLE(at + 16), valueOf)
   }
 
   close(): void {
     this.#file?.close()
     this.#file = undefined
-  }
-
-  #keep(bytes: Buffer, from: number, to: number): void {
-    this.#chunks.push(Buffer.from(bytes.subarray(from, to)))
-    this.#length += to - from
   }
 
   #load(room: number): unknown {

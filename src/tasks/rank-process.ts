@@ -3,10 +3,10 @@ import { readSync } from 'node:fs'
 import { createServer, type Server, type Socket } from 'node:net'
 import { MpiError } from '../errors.ts'
 import { descriptorOf } from '../node-internals.ts'
-import { LARGE, SLICE, type Enclosure } from '../protocol/control.ts'
+import { LARGE, SLICE, takeFirst, type Enclosure } from '../protocol/control.ts'
 import type { FileOffer } from '../transport/shared-memory/memory-file.ts'
 import type { Dealer } from './dealer.ts'
-import { Topic, PoolConnection, writeTo, type Exchange } from './pool-connection.ts'
+import { lastingPart, Topic, PoolConnection, writeTo, type Exchange } from './pool-connection.ts'
 import { reviveThrown, reviveUncaught, type Thrown } from './thrown.ts'
 import { encodeRecord, packItem, type Item } from './values.ts'
 import type { Death, Piece, Readiness, Reply, Worker } from './work.ts'
@@ -165,7 +165,7 @@ export class RankProcess implements Worker {
       if (!writeTo(this.#socket, bytes, length)) this.#hasUnread = true
       return
     }
-    this.#unsent.push(Buffer.from(bytes.subarray(0, length)))
+    this.#unsent.push(lastingPart(bytes, 0, length))
     this.#flush()
   }
 
@@ -174,9 +174,7 @@ export class RankProcess implements Worker {
     const answer = this.#answer
     if (answer === undefined || this.#unsent.length === 0) return
     this.#answer = undefined
-    let bytes = 0
-    const count = this.#unsent.findIndex(({ length }) => (bytes += length) > SLICE)
-    answer(this.#unsent.splice(0, count < 0 ? Infinity : count))
+    answer(takeFirst(this.#unsent, SLICE))
   }
 
   exchange({ reply, offset }: Exchange, answer: (bytes: Enclosure) => void): void {

@@ -3,10 +3,11 @@
  * record is two words, the type of the value and the length of the record, and then the bytes of the value.
  */
 import * as fs from 'node:fs'
-import { LARGE, SLICE, slicesOf, type Enclosure } from '../protocol/control.ts'
+import { LARGE, lengthOf, SLICE, slicesOf, takeFirst, type Enclosure } from '../protocol/control.ts'
 import { loadNative } from '../transport/native.ts'
-import { bodyOf, ownedBody } from '../wire/body.ts'
+import { bodyOf } from '../wire/body.ts'
 import { Codec } from '../wire/codec.ts'
+import { HUGE_BYTES, newBytes, writePieces } from '../wire/new-memory.ts'
 import { Parts } from '../wire/parts.ts'
 import { allocate, Code, rawCodeOf } from '../wire/payload.ts'
 import { hasKeysBesideIndexes } from '../wire/tree.ts'
@@ -141,14 +142,67 @@ export function encodeRecord(value: unknown): Encoded {
 /** Like `encodeRecord`, but the bytes are a copy that stays. */
 export function packItem(value: unknown): Item & Encoded {
   const { type, length, pieces } = encodeRecord(value)
-  return { type, length, pieces: [Buffer.concat(pieces)] }
+  return { type, length, pieces: joinPieces(pieces) }
+}
+
+/** Copies pieces into few buffers, of at most `SLICE` bytes each. */
+export function joinPieces(pieces: readonly Uint8Array[]): Buffer[] {
+  if (lengthOf(pieces) < HUGE_BYTES) return [Buffer.concat(pieces)]
+  const slices = slicesOf(pieces)
+  const joined: Buffer[] = []
+  while (slices.length > 0) {
+    const next = takeFirst(slices, SLICE)
+    joined.push(writePieces(newBytes(lengthOf(next)), next) as Buffer)
+  }
+  return joined
 }
 
 export function unpackItem(item: Pick<Item, 'type' | 'pieces'> | Copy): unknown {
   if ('decode' in item) return item.decode()
-  const whole = Buffer.concat(item.pieces as readonly Uint8Array[])
-  const bytes = whole.length < LARGE ? new Uint8Array(whole) : whole
-  return codec.unpack(item.type, ownedBody(bytes), bytes.length)
+  const pieces = item.pieces as readonly Uint8Array[]
+  const incoming = new IncomingValue(item.type, lengthOf(pieces))
+  for (const piece of pieces) incoming.add(piece)
+  return incoming.decode()
+}
+
+/** A value whose bytes arrive piece by piece. The bytes of its large arrays go straight to where they will stay. */
+export class IncomingValue {
+  readonly #type: number
+  readonly #target: Parts | ReturnType<typeof allocate>
+  #missing: number
+
+  constructor(type: number, bytes: number) {
+    this.#type = type
+    this.#target = type === Code.parts ? new Parts(bytes) : allocate(type, bytes)
+    this.#missing = bytes
+  }
+
+  /** So many bytes have not arrived yet. */
+  get missing(): number {
+    return this.#missing
+  }
+
+  /** Copies the next bytes. */
+  add(piece: Uint8Array): void {
+    const target = this.#target
+    if (target instanceof Parts) target.add(piece)
+    else target.memory.set(piece, target.memory.length - this.#missing)
+    this.#missing -= piece.length
+  }
+
+  /** Reads all bytes, which begin at this position of a file. */
+  read(file: number, start: number): void {
+    const target = this.#target
+    if (!(target instanceof Parts)) readInto(file, target.memory, start)
+    else while (!target.isWhole) target.advance(readInto(file, target.place, start + target.received))
+    this.#missing = 0
+  }
+
+  /** Call it once, when no byte is missing. */
+  decode(): unknown {
+    const target = this.#target
+    return target instanceof Parts ? codec.join(target) : (target.value ?? codec.decode(this.#type, target.memory))
+  }
 }
 
 /** Returns the number of bytes that were read. */
@@ -170,18 +224,10 @@ export function recordsIn(file: number) {
     get(at: number): Copy {
       fs.readSync(file, front, 0, front.byteLength, at)
       const [type, length] = front as unknown as [number, number]
-      const start = at + HEAD_BYTES
-      const bytes = length - HEAD_BYTES
-      if (type === Code.parts) {
-        const parts = new Parts(bytes)
-        // Each part is read to where it will stay.
-        while (!parts.isWhole) parts.advance(readInto(file, parts.place, start + parts.received))
-        return { length, decode: () => codec.join(parts) }
-      }
-      const { value, memory } = allocate(type, bytes)
-      if (length > front.byteLength) readInto(file, memory.subarray(0, bytes), start)
-      else memory.set(new Uint8Array(front.buffer, HEAD_BYTES, bytes))
-      return { length, decode: () => value ?? codec.decode(type, memory) }
+      const incoming = new IncomingValue(type, length - HEAD_BYTES)
+      if (length > front.byteLength) incoming.read(file, at + HEAD_BYTES)
+      else incoming.add(new Uint8Array(front.buffer, HEAD_BYTES, incoming.missing))
+      return { length, decode: () => incoming.decode() }
     },
     /** @param from where the earliest record was that is deleted, too */
     delete(at: number, length: number, from = 0): void {
