@@ -170,31 +170,47 @@ export interface Received<M> {
 const MOST_ENCLOSED = 256 * 1024
 
 const BEAT_DOCUMENT = Buffer.from(JSON.stringify({ type: 'beat' } satisfies Order & Report))
+/** The frames that went ahead of the latest document go ahead of the next one, too. */
+const AGAIN_DOCUMENT = Buffer.from(JSON.stringify({ type: 'beat', again: true }))
 
-/** Returns messages for ZeroMQ, which must follow each other. The other side passes each of them through its `FramesAhead`. */
-export function encode(message: Order | Report, bytes?: Uint8Array): Uint8Array[][] {
-  const enclosed = enclosuresOf(message).flatMap((enclosure) => {
-    const slices = slicesOf(enclosure.pieces as readonly Uint8Array[], MOST_ENCLOSED)
-    enclosure.pieces = slices.length
-    return slices
-  })
-  const own = [Buffer.from(JSON.stringify(message)), ...(bytes === undefined ? [] : [bytes])]
-  if (lengthOf(enclosed) <= MOST_ENCLOSED) return [[...own, ...enclosed]]
-  return [...enclosed.map((frame) => [BEAT_DOCUMENT, frame]), own]
-}
+/**
+ * The frames of one connection, at one of its ends. A large value that goes to several ranks of a host crosses the network once. For
+ * that, both ends remember the latest one, until its sender sends a beat.
+ */
+export class Framing {
+  /** The pieces of that value, if this end has sent it, and its frames, if this end has received it. */
+  #sent: Enclosure['pieces']
+  #received: readonly Buffer[] = []
+  /** Frames whose document has not come yet. */
+  #ahead: Buffer[] = []
 
-/** The frames of one connection that have come ahead of their document. */
-export class FramesAhead {
-  readonly #frames: Buffer[] = []
+  /** Returns messages for ZeroMQ, which must follow each other. */
+  encode(message: Order | Report, bytes?: Uint8Array): Uint8Array[][] {
+    if (message.type === 'beat') this.#sent = undefined
+    const enclosures = enclosuresOf(message)
+    const only = enclosures.length === 1 ? enclosures[0]?.pieces : undefined
+    const enclosed = enclosures.flatMap((enclosure) => {
+      const slices = slicesOf(enclosure.pieces as readonly Uint8Array[], MOST_ENCLOSED)
+      enclosure.pieces = slices.length
+      return slices
+    })
+    const own = [Buffer.from(JSON.stringify(message)), ...(bytes === undefined ? [] : [bytes])]
+    if (lengthOf(enclosed) <= MOST_ENCLOSED) return [[...own, ...enclosed]]
+    if (only !== undefined && only === this.#sent) return [[AGAIN_DOCUMENT], own]
+    this.#sent = only
+    return [...enclosed.map((frame) => [BEAT_DOCUMENT, frame]), own]
+  }
 
   /** Takes the next message of ZeroMQ. Returns the frames to decode. */
-  pass(frames: readonly Buffer[]): readonly Buffer[] {
+  receive(frames: readonly Buffer[]): readonly Buffer[] {
     const [document, frame] = frames
-    if (document === undefined) return frames
-    if (frame === undefined || !document.equals(BEAT_DOCUMENT))
-      return [document, ...this.#frames.splice(0), ...frames.slice(1)]
-    this.#frames.push(frame)
-    return [document]
+    if (document?.equals(AGAIN_DOCUMENT) === true) this.#ahead = [...this.#received]
+    else if (document?.equals(BEAT_DOCUMENT) === true) {
+      this.#received = []
+      if (frame !== undefined) this.#ahead.push(frame)
+    } else if (this.#ahead.length === 0) return frames
+    else return [...frames, ...(this.#received = this.#ahead.splice(0))]
+    return [BEAT_DOCUMENT]
   }
 }
 

@@ -4,7 +4,7 @@ import { Readable, Writable } from 'node:stream'
 import type { Keys, Protection } from '../../transport/zeromq/keys.ts'
 import { Hub, Spoke, type Frames } from '../../transport/zeromq/sockets.ts'
 import { hostOf, portOf } from './addresses.ts'
-import { FramesAhead, Heartbeat, HeartbeatEcho, Lease, decode, encode } from '../../protocol/agents.ts'
+import { Framing, Heartbeat, HeartbeatEcho, Lease, decode } from '../../protocol/agents.ts'
 import type { AgentStart, Order, Received, Report, StreamMessage } from '../../protocol/agents.ts'
 
 /** The longest string of V8, and so the longest document. */
@@ -22,6 +22,7 @@ export class AgentConnections {
   readonly #secret: string
   readonly #beaten: (name: string) => boolean
   readonly #echoes: HeartbeatEcho[] = []
+  readonly #framings = new Map<string, Framing>()
   /** By `performance.now()`. */
   #pauseAt = 0
   #isClosed = false
@@ -46,7 +47,9 @@ export class AgentConnections {
   }
 
   send(name: string, order: Order, bytes?: Uint8Array): void {
-    if (!this.#isClosed) for (const frames of encode(order, bytes)) this.#hub.send(name, frames)
+    if (this.#isClosed) return
+    const framing = this.#framings.get(name) ?? new Framing()
+    for (const frames of framing.encode(order, bytes)) this.#hub.send(name, frames)
   }
 
   /** Passes on what arrives until `close`. Without frames, that connection has ended. `isBackground`: this process may end meanwhile. */
@@ -54,16 +57,15 @@ export class AgentConnections {
     take: (name: string, frames: readonly Buffer[] | undefined) => void | Promise<void>,
     isBackground = false,
   ): Promise<void> {
-    const aheadOf = new Map<string, FramesAhead>()
     try {
       for (;;) {
         const [sender, ...frames] = await (isBackground ? this.#receiveInBackground() : this.#hub.receive())
         const name = sender?.toString() ?? ''
         const isEnd = frames.length === 1 && frames[0]?.length === 0
-        const ahead = aheadOf.get(name) ?? new FramesAhead()
-        if (isEnd) aheadOf.delete(name)
-        else aheadOf.set(name, ahead)
-        await take(name, isEnd ? undefined : ahead.pass(frames))
+        const framing = this.#framings.get(name) ?? new Framing()
+        if (isEnd) this.#framings.delete(name)
+        else this.#framings.set(name, framing)
+        await take(name, isEnd ? undefined : framing.receive(frames))
       }
     } catch (error) {
       // A pending receive rejects when its socket is closed.
@@ -105,7 +107,7 @@ interface LauncherConnectionOptions
 export class LauncherConnection {
   readonly #options: LauncherConnectionOptions
   readonly #spoke: Spoke
-  readonly #ahead = new FramesAhead()
+  readonly #framing = new Framing()
   #lease: Lease | undefined
   #heartbeat: Heartbeat | undefined
   /** Beats since the launcher's last message. */
@@ -122,11 +124,11 @@ export class LauncherConnection {
   }
 
   send(report: Report, bytes?: Uint8Array): void {
-    if (!this.#isClosed) for (const frames of encode(report, bytes)) this.#spoke.send(frames)
+    if (!this.#isClosed) for (const frames of this.#framing.encode(report, bytes)) this.#spoke.send(frames)
   }
 
   async receive(): Promise<Received<Order>> {
-    const received = decode<Order>(this.#ahead.pass(await this.#spoke.receive()))
+    const received = decode<Order>(this.#framing.receive(await this.#spoke.receive()))
     this.#lease?.heard()
     this.#unanswered = 0
     return received

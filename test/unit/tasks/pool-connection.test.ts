@@ -1,6 +1,6 @@
 import { expect } from 'chai'
 import { setImmediate } from 'node:timers/promises'
-import { PoolConnection, Topic } from '../../../src/tasks/pool-connection.ts'
+import { lastingPart, PoolConnection, Topic } from '../../../src/tasks/pool-connection.ts'
 
 describe('the connection between a pool and a rank', () => {
   for (const isOpen of [true, false])
@@ -28,6 +28,28 @@ describe('the connection between a pool and a rank', () => {
       expect(results).to.deep.equal([result])
       // Only Linux has such files.
       expect(streamed < result.length).to.equal(isOpen && offer !== undefined)
+    })
+
+  for (const size of [1, 39, 41, 16_384, 2 ** 24])
+    it(`reads its messages from pieces of ${size} bytes, though their memory is used again`, () => {
+      const array = Float64Array.from({ length: 5000 }, (_, i) => i)
+      const values = [undefined, 7, new Uint8Array(0), 'ü'.repeat(20_000), array, { array, n: 1 }, [/a/, array], 'end']
+      const written: Buffer[] = []
+      const rank = new PoolConnection(
+        'rank',
+        (bytes, length) => written.push(lastingPart(bytes, 0, length)),
+        () => {},
+      )
+      for (const [id, value] of values.entries()) rank.send(Topic.result, id, id / 2, value)
+      const read: unknown[] = []
+      const pool = new PoolConnection(
+        'pool',
+        () => {},
+        (kind, id, number, value) => read.push([kind, id, number, value()]),
+      )
+      const [stream, piece] = [Buffer.concat(written), Buffer.alloc(size)]
+      for (let at = 0; at < stream.length; at += size) pool.receive(piece, stream.copy(piece, 0, at))
+      expect(read).to.deep.equal(values.map((value, id) => [Topic.result, id, id / 2, value]))
     })
 
   it('lets a rank begin only the pieces that the pool has not withdrawn, also after later ones were sent', () => {

@@ -3,7 +3,7 @@ import { createServer, type AddressInfo } from 'node:net'
 import { expect } from 'chai'
 import { Coordinator } from '../../../../src/launcher/direct/coordinator.ts'
 import type { CoordinatorAddress } from '../../../../src/launcher/direct/rendezvous.ts'
-import { PROTOCOL, decode, encode, type Order, type Report } from '../../../../src/protocol/agents.ts'
+import { PROTOCOL, decode, Framing, type Order, type Report } from '../../../../src/protocol/agents.ts'
 import { createKeys, Spoke } from '../../../../src/transport/zeromq/sockets.ts'
 import { version } from '../../../../src/package.ts'
 
@@ -11,6 +11,8 @@ const REGISTRATION = {
   ...{ type: 'register', protocol: PROTOCOL, version, rank: 0, size: 1, instance: 'i', token: 't', pid: 1 },
   ...{ host: { name: 'h', id: 'h' }, via: '', address: '127.0.0.1', isChosen: false },
 } as const satisfies Report
+
+const encode = (report: Report): Uint8Array[] => new Framing().encode(report).flat()
 
 describe('the coordinator of ranks that another launcher has started', function () {
   this.timeout(30_000)
@@ -47,19 +49,19 @@ describe('the coordinator of ranks that another launcher has started', function 
     }
     const junk = async () => {
       await isRefused([Buffer.from('no JSON')], 'cannot make out')
-      await isRefused(encode({ type: 'register' } as Report).flat(), 'does not say who comes')
+      await isRefused(encode({ type: 'register' } as Report), 'does not say who comes')
       const { token: _, ...rest } = REGISTRATION
-      await isRefused(encode(rest as Report).flat(), 'does not say who comes')
+      await isRefused(encode(rest as Report), 'does not say who comes')
     }
     await junk()
-    await isRefused(encode({ ...REGISTRATION, token: 'other' }).flat(), 'knows of another one')
+    await isRefused(encode({ ...REGISTRATION, token: 'other' }), 'knows of another one')
     const proxy = connect('proxy')
-    proxy.send(encode(REGISTRATION).flat())
+    proxy.send(encode(REGISTRATION))
     expect((await hear(proxy)).type).to.equal('welcome')
     expect((await hear(proxy)).type).to.equal('adopt')
     await junk()
-    await isRefused(encode({ ...REGISTRATION, rank: 7 }).flat(), 'all ranks of the job have come already')
-    proxy.send(encode({ type: 'ended', rank: 0, code: 0 }).flat())
+    await isRefused(encode({ ...REGISTRATION, rank: 7 }), 'all ranks of the job have come already')
+    proxy.send(encode({ type: 'ended', rank: 0, code: 0 }))
     expect(await ended).to.equal(0)
     proxy.close()
     stranger.close()

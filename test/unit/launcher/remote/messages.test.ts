@@ -1,10 +1,12 @@
 import { expect } from 'chai'
-import { decode, encode, FramesAhead, type Order, type Report } from '../../../../src/protocol/agents.ts'
+import { decode, Framing, type Order, type Report } from '../../../../src/protocol/agents.ts'
 import { enclosureOf, lengthOf, type RankMessage } from '../../../../src/protocol/control.ts'
 
 /** All that the other side receives. */
-function arrivalsOf(message: Order | Report, bytes?: Buffer, ahead = new FramesAhead()) {
-  return encode(message, bytes).map((frames) => decode(ahead.pass(frames.map((frame) => Buffer.from(frame)))))
+function arrivalsOf(message: Order | Report, bytes?: Buffer, [sender, receiver] = [new Framing(), new Framing()]) {
+  return sender
+    .encode(message, bytes)
+    .map((frames) => decode(receiver.receive(frames.map((frame) => Buffer.from(frame)))))
 }
 
 const received = (item: { readonly pieces: readonly Uint8Array[] }) => ({
@@ -54,14 +56,32 @@ describe('messages between hosts', () => {
       const reply = { pieces: [bytes.subarray(0, 5), bytes.subarray(5)] }
       return { type: 'said', rank: 0, message: { type: 'request', number: 0, content: { reply } } }
     }
-    expect(Math.max(...encode(said()).map(lengthOf))).to.be.below(300_000)
-    const ahead = new FramesAhead()
+    expect(Math.max(...new Framing().encode(said()).map(lengthOf))).to.be.below(300_000)
+    const ends: [Framing, Framing] = [new Framing(), new Framing()]
     for (const report of [said(), said()]) {
-      const arrived = arrivalsOf(report, undefined, ahead).map(({ message }) => message)
+      const arrived = arrivalsOf(report, undefined, ends).map(({ message }) => message)
       const { message } = arrived.pop() as { readonly message: RankMessage }
       expect(Buffer.concat(enclosureOf(message)?.pieces as Buffer[]).equals(bytes)).to.equal(true)
       expect(new Set(arrived.map(({ type }) => type))).to.deep.equal(new Set(['beat']))
     }
+  })
+
+  it('carry a large value once for ranks that get it one after the other', () => {
+    const values = { a: [Buffer.alloc(2 ** 20, 1)], b: [Buffer.alloc(2 ** 20, 2)], small: [Buffer.alloc(9, 3)] }
+    const ends: [Framing, Framing] = [new Framing(), new Framing()]
+    /** Returns whether bytes went ahead. */
+    const tell = (...names: (keyof typeof values)[]): boolean => {
+      const messages = names.map((name) => ({ type: 'answer', number: 0, content: { pieces: values[name] } }) as const)
+      const arrived = arrivalsOf({ type: 'tell', rank: 0, messages }, undefined, ends)
+      const told = arrived.at(-1)?.message as Order & { readonly type: 'tell' }
+      const bytes = told.messages.map((message) => Buffer.concat(enclosureOf(message)?.pieces as Buffer[]))
+      expect(names.every((name, i) => bytes[i]?.equals(Buffer.concat(values[name])))).to.equal(true)
+      return arrived.length > 2
+    }
+    expect([tell('a'), tell('a'), tell('small'), tell('a')]).to.deep.equal([true, false, false, false])
+    expect([tell('b'), tell('b', 'a'), tell('a'), tell('a')]).to.deep.equal([true, true, true, false])
+    arrivalsOf({ type: 'beat' }, undefined, ends)
+    expect(tell('a')).to.equal(true)
   })
 
   for (const [what, frames] of [
