@@ -237,7 +237,8 @@ export class Job {
   }
 
   #whyStillThere(record: RankRecord): string {
-    const obstacle = this.#agent.obstacle?.(record.rank) ?? 'it may be traced, or wait in the kernel'
+    const network = record.isLocal ? '' : ', or large values may hold up the connection to its host'
+    const obstacle = this.#agent.obstacle?.(record.rank) ?? `it may be traced, or wait in the kernel${network}`
     return `${nameRank(record)} is still there ${TIME_TO_DIE / 1000} s after SIGKILL: ${obstacle}`
   }
 
