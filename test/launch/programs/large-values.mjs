@@ -9,17 +9,18 @@ async function start() {
   const all = { ranks: 1, ...JSON.parse(settings) }
   if (kind === 'pool') {
     const pool = await startPool(new URL('large-values-tasks.mjs', import.meta.url), { ...all, copyArguments: false })
-    return pool.tasks.echo
+    return { echo: pool.tasks.echo, close: () => pool.close() }
   }
   const session = await startSession(all)
   const run = (sent) => session.run((_, got) => ({ value: got, kibibytes: process.resourceUsage().maxRSS }), sent)
-  return async (sent) => (await run(sent))[0]
+  return { echo: async (sent) => (await run(sent))[0], close: () => session.close() }
 }
 
-const echo = await start()
+const { echo, close } = await start()
 const before = await echo(undefined)
 // Not earlier, because a new process inherits the count of its parent.
 const value = { words: new Uint32Array(2 ** 18 * mebibytes).map((_, index) => index) }
 const after = await echo(value)
+await close()
 assert.deepEqual(after.value, value)
 console.log((after.kibibytes - before.kibibytes) / 1024 / mebibytes)
