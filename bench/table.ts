@@ -21,6 +21,7 @@ const COUNTED: Readonly<Record<string, string>> = {
   'pool-waiting': 'calls',
   'pool-idle': 'calls',
   'pool-requests': 'calls',
+  'pool-uneven': 'items',
   'pool-map': 'numbers',
 }
 

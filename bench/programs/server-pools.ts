@@ -6,6 +6,7 @@
  *   image     one call with `size` bytes, which it returns
  *   idle      `size` calls that wait for 100 ms, of which each worker runs 20 at once
  *   requests  `size` requests of 0.3 ms, of which eight are under way at a time
+ *   uneven    a map over `size` items, of which the last 2 % take 10 ms each; a pool without maps gets a call for each
  *   map       a map over `size` numbers, beside Python's multiprocessing.Pool
  */
 import { fileURLToPath } from 'node:url'
@@ -16,20 +17,26 @@ type Tasks = typeof import('./server-tasks.ts')
 
 interface Pool {
   run(task: keyof Tasks, value: unknown): Promise<unknown>
-  increaseAll?(numbers: readonly number[]): Promise<readonly number[]>
+  map?(task: 'increase' | 'compute', numbers: readonly number[]): Promise<readonly number[]>
   close(): Promise<unknown>
 }
 
 const CONCURRENCY = 20
 /** Rounds of at least 10,000 calls: see `warmUp`. */
-const WARM_ROUNDS: Readonly<Record<string, number>> = { call: 20_000, waiting: 100, idle: 100, requests: 30 }
+const WARM_ROUNDS: Readonly<Record<string, number>> = {
+  call: 20_000,
+  waiting: 100,
+  idle: 100,
+  requests: 30,
+  uneven: 10,
+}
 
 /** @param concurrency tasks that a worker runs at once */
 const POOLS: Readonly<Record<string, (workers: number, concurrency: number) => Promise<Pool>>> = {
   async startPool(ranks, concurrency) {
     const module = new URL('server-tasks.js', import.meta.url)
     const { tasks, close } = await startPool<Tasks>(module, { ranks, concurrency, oversubscribe: true })
-    return { run: (task, value) => tasks[task](value as never), increaseAll: (all) => tasks.increase.map(all), close }
+    return { run: (task, value) => tasks[task](value as never), map: (task, all) => tasks[task].map(all), close }
   },
   async piscina(threads, concurrentTasksPerWorker) {
     interface Piscina {
@@ -73,7 +80,11 @@ async function round(pool: Pool, work: string, size: number): Promise<void> {
   if (work === 'waiting') await Promise.all(megabytes.slice(0, size).map((own) => pool.run('lengthOf', own)))
   if (work === 'image') await pool.run('echo', (image ??= new Uint8Array(size).fill(1)))
   if (work === 'idle') await all('wait', 100)
-  if (work === 'map') await pool.increaseAll?.((numbers ??= Array.from({ length: size }, (_, i) => i)))
+  if (work === 'map') await pool.map?.('increase', (numbers ??= Array.from({ length: size }, (_, i) => i)))
+  if (work === 'uneven') {
+    const times = Array.from({ length: size }, (_, i) => (i < 0.98 * size ? 0 : 10))
+    await (pool.map?.('compute', times) ?? Promise.all(times.map((time) => pool.run('compute', time))))
+  }
   if (work !== 'requests') return
   let left = size
   const client = async (): Promise<void> => {

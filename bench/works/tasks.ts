@@ -49,6 +49,7 @@ const SERVER_WORKS = [
   { work: 'image', size: 8 * MIB, title: 'one call with an image, there and back' },
   { work: 'idle', size: 200, title: '200 calls that wait for 100 ms, 20 at once on each worker' },
   { work: 'requests', size: 500, title: '500 requests of 0.3 ms, eight at a time' },
+  { work: 'uneven', size: 1000, title: 'a map over 1,000 items, of which only the last 20 compute, for 10 ms each' },
   { work: 'map', size: 1_000_000, title: 'a map over a million numbers' },
 ]
 

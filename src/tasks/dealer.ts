@@ -2,8 +2,7 @@
  * Deals the calls and maps of a program to workers. Knows neither ranks nor messages.
  *
  * Works come from sources: the calls of each task are one source, and each map is one. Sources take turns. Some items of a map travel
- * together: as many as take `PIECE_TIME`, judged by the latest items of that task, and fewer towards the end, so that all workers finish
- * together.
+ * together: see `Paces`.
  *
  * No call waits at a worker while another one is free. A worker gets a work when it has a free place. If it runs several tasks at once, it
  * gets the next one when the latest one has returned a promise, because a task that computes would keep the next one from starting. A
@@ -15,16 +14,11 @@ import { onAbort } from '../abort.ts'
 import { MpiError } from '../errors.ts'
 import { LONGEST_DELAY } from '../globals.ts'
 import type { CallQueue } from './call-queue.ts'
+import { Paces } from './paces.ts'
 import { Takers } from './takers.ts'
 import { nameValue, reviveThrown } from './thrown.ts'
 import { WorkerState, type Death, type Readiness, type Reply, type Source, type Work, type Worker } from './work.ts'
 
-/** Milliseconds for the items of a map that travel together, and for the few towards the end. */
-const PIECE_TIME = 4
-const LEAST_TIME = 0.25
-/** At most so many times the items before, which may have been quick ones. */
-const GROWTH = 8
-const MOST_ITEMS = 65_536
 /** For each place, the queue holds so many calls of a task, and as many more as a worker does in so many milliseconds. */
 const [QUEUED, QUEUE_TIME] = [2, 1]
 /** Milliseconds for which the dealer puts uncopied arguments into the queue before the event loop gets a turn. */
@@ -38,6 +32,13 @@ const [STEP, STEPS] = [1000, 5]
 const SILENT = `did not react for ${(STEPS * STEP) / 1000} s`
 const BLOCKED = `${SILENT}, although it runs no task; look for a timer or a callback that computes. The pool replaces the rank as soon as a waiting call is given up`
 
+/** The items of a map that workers have left, and that wait. */
+function restOf({ rests }: Source): number {
+  let items = 0
+  if (rests !== undefined) for (const { left } of rests) items += left
+  return items
+}
+
 export class Dealer {
   /** The last of them has got the latest work. */
   readonly #workers = new Map<Worker, WorkerState>()
@@ -45,10 +46,9 @@ export class Dealer {
   readonly #line = new Set<Source>()
   /** Those of them that are calls. They are few, but a program may have thousands of maps. */
   readonly #calls = new Set<Source>()
-  /** Works whose worker has died or left them. */
+  /** Works whose worker has died, or has not begun them. */
   readonly #again = new Set<Work>()
-  /** Milliseconds for one item of each task. */
-  readonly #pace = new Map<string, number>()
+  readonly #paces = new Paces()
   #takers: Takers | undefined
   /** Maps have their turn after this round of the queue. */
   #mapRound = 0
@@ -164,6 +164,7 @@ export class Dealer {
     const starting = Math.min(this.#waitingCalls, this.#room)
     let waiting = this.#waitingCalls - starting
     for (const { source, left } of this.#again) if (!source.isCall) waiting += left
+    for (const source of this.#line) waiting += restOf(source)
     return { ready: this.#workers.size, running: running + starting, waiting, done: this.#done, failed: this.#failed }
   }
 
@@ -295,9 +296,9 @@ export class Dealer {
     // A source that goes to the end of the line comes again in this loop.
     for (const source of this.#calls) {
       if (queue.isFull || this.#isPausing) return
-      const most = places * (QUEUED + QUEUE_TIME / (this.#pace.get(source.task) ?? Infinity))
+      const most = places * (QUEUED + QUEUE_TIME / this.#paces.of(source.task))
       if (queue.countOf(source) >= most) continue
-      const call = this.#nextOf(source)
+      const call = this.#nextOf(source, 1)
       if (call === undefined) continue
       call.id = ++this.#latestId
       const begun = call.isUncopied ? performance.now() : undefined
@@ -328,37 +329,38 @@ export class Dealer {
   }
 
   /** @param hasQueued calls wait in the queue or for it, and no later one may pass them */
-  #next({ isCaller }: Worker, hasQueued: boolean): Work | undefined {
+  #next(worker: Worker, hasQueued: boolean): Work | undefined {
     for (const work of this.#again) {
       this.#again.delete(work)
-      if (work.deaths === 0 || !isCaller) return work
+      if (work.deaths === 0 || !worker.isCaller) return work
       const { task } = work.source
       const text = `the task ${task} has ended every rank that ran it, and only its caller is left`
       this.#fail(work, new MpiError('ERR_RANK_FAILED', text, { operation: task }))
     }
     for (const source of this.#line) {
-      const work = hasQueued && source.isCall ? undefined : this.#nextOf(source)
+      const work = hasQueued && source.isCall ? undefined : this.#nextOf(source, this.#countFor(worker, source))
       if (work !== undefined) return work
     }
     return undefined
   }
 
   /** The source has its turn, and goes to the end of the line. */
-  #nextOf(source: Source): Work | undefined {
+  #nextOf(source: Source, count: number): Work | undefined {
     this.#line.delete(source)
     this.#calls.delete(source)
-    const work = source.next(source.options.chunkSize ?? this.#fit(source))
+    const rest = source.rests?.values().next().value
+    const work = rest?.split(count) ?? source.next(count)
     if (work === undefined) return undefined
-    source.size = work.items.length
-    if (source.remaining > 0) this.#lineUp(source)
+    if (rest?.left === 0) source.rests?.delete(rest)
+    source.size = Math.max(source.size, work.items.length)
+    if (source.remaining + restOf(source) > 0) this.#lineUp(source)
     return work
   }
 
-  #fit({ task, isCall, size, remaining }: Source): number {
-    const pace = this.#pace.get(task)
-    if (isCall || pace === undefined) return 1
-    const share = Math.max(remaining / this.#workers.size, LEAST_TIME / pace)
-    return Math.max(1, Math.floor(Math.min(share, PIECE_TIME / pace, GROWTH * size, MOST_ITEMS)))
+  #countFor(worker: Worker, source: Source): number {
+    if (source.isCall) return 1
+    const share = (source.remaining + restOf(source)) / this.#workers.size
+    return source.options.chunkSize ?? this.#paces.countFor(worker, source, share)
   }
 
   #start(state: WorkerState, work: Work): void {
@@ -366,7 +368,8 @@ export class Dealer {
     const { task, isCall, options } = source
     work.id = ++this.#latestId
     this.#takers?.forgetVacancy(state)
-    const piece = { task, isCall, items: done === 0 ? items : items.slice(done) }
+    const limit = this.#paces.limitFor(state.worker, work)
+    const piece = { task, isCall, items: done === 0 ? items : items.slice(done), limit }
     const mayCompute = state.works.size > 0 && this.#workers.size > 1
     try {
       state.worker.send(work.id, encoded === undefined ? piece : { ...piece, encoded }, isLimited, mayCompute)
@@ -375,6 +378,7 @@ export class Dealer {
     }
     state.begin(work)
     state.sent = work
+    this.#paces.sent(state.worker, work)
     this.#limit(work)
     if (options.signal !== undefined) work.forgetSignal = onAbort(options.signal, () => this.giveUp(work))
   }
@@ -433,13 +437,13 @@ export class Dealer {
   }
 
   replied(worker: Worker, id: number, reply: Reply): void {
-    const { results, time, thrown, isLast, isFull = false, takesNext = false } = reply
+    const { results, thrown, isLast, isFull = false, takesNext = false } = reply
     const state = this.#heard(worker)
     if (state?.works.has(id) === false) this.#takers?.sweep()
     const work = state?.works.get(id)
     if (state === undefined || work === undefined) return
     const { done, isOver } = work
-    if (results.length > 0) this.#notePace(work.source.task, time / results.length)
+    this.#paces.replied(worker, work, reply)
     work.done += results.length
     if (!isOver) {
       this.#done += results.length
@@ -461,18 +465,17 @@ export class Dealer {
     if (results.length > 0 && !isOver) work.resolve(results, done)
   }
 
-  /** The estimate of a task's time rises at once, and falls slowly. */
-  #notePace(task: string, time: number): void {
-    this.#pace.set(task, Math.max(time, (time + (this.#pace.get(task) ?? time)) / 2))
-  }
-
   /** Its worker does no more for the work. The rest of it waits for another one. */
   #release(work: Work): void {
     clearTimeout(work.timer)
     work.forgetSignal?.()
     work.worker = undefined
-    if (work.source.isOver) this.#abandon(work)
-    else if (work.left > 0) this.#again.add(work)
+    const { source, left, done, deaths } = work
+    if (source.isOver) this.#abandon(work)
+    else if (left > 0 && done > 0 && deaths === 0) {
+      source.rests?.add(work)
+      this.#lineUp(source)
+    } else if (left > 0) this.#again.add(work)
   }
 
   #abandon(work: Work): void {
@@ -485,6 +488,8 @@ export class Dealer {
   /** A map is over. Its items that have not started never do. */
   drop(source: Source): void {
     for (const work of this.#again) if (work.source === source) this.giveUp(work)
+    for (const work of source.rests ?? []) this.giveUp(work)
+    source.rests?.clear()
     for (const state of this.#workers.values()) {
       if (state.sent?.source === source) this.#withdraw(state)
       for (const work of state.works.values()) {

@@ -14,13 +14,21 @@ import { loadNative, type Native } from '../transport/native.ts'
 import type { FileOffer } from '../transport/shared-memory/memory-file.ts'
 import type { ShareRequest } from './pool-state.ts'
 import { RoomFile } from './rooms.ts'
-import { codec, encodeRecord, HEAD_BYTES as RECORD_HEAD, IncomingValue, joinPieces, type Encoded, type Item } from './values.ts'
+import {
+  codec,
+  encodeRecord,
+  HEAD_BYTES as RECORD_HEAD,
+  IncomingValue,
+  joinPieces,
+  type Encoded,
+  type Item,
+} from './values.ts'
 
 /** The topics of messages. In brackets: its number, and its value. The first seven belong to a piece, whose id they have. */
 export const Topic = Object.freeze({
   /** To a rank: a call. [its task, as `loaded` counts them; a list of its arguments] */
   call: 0,
-  /** Items of a map. [the same; the items] */
+  /** Items of a map. [the same; `items` and `limit` of the `Piece`] */
   items: 1,
   /** From a rank: the only result of a piece. [the milliseconds that it took; the result] */
   result: 2,

@@ -169,6 +169,7 @@ function workerOn(ranks: Communicator, rank: number, dealer: Dealer, tasks: Task
     name: `rank ${rank}`,
     isCaller: rank === 0,
     places: 1,
+    isFar: session.hosts?.[rank] !== session.hosts?.[0],
     send(id, piece, isLimited) {
       latestId = id
       if (rank === 0) serving ??= serve(ranks, tasks)

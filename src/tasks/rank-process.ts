@@ -107,12 +107,16 @@ export class RankProcess implements Worker {
       .unref()
   }
 
-  send(id: number, { task, isCall, items, encoded }: Piece, _isLimited: boolean, mayCompute: boolean): void {
+  get isFar(): boolean {
+    return this.#socket === undefined
+  }
+
+  send(id: number, { task, isCall, items, encoded, limit }: Piece, _isLimited: boolean, mayCompute: boolean): void {
     const number = this.tasks?.indexOf(task) ?? -1
     if (number < 0)
       throw new Error(`${this.name} has no task ${task}, because the module has changed since the pool started`)
     const isHeld = mayCompute && !this.connection.canWithdraw && performance.now() - this.#heardAt > FRESH
-    const record = encoded ?? (isHeld ? packItem : encodeRecord)(isCall ? items[0] : items)
+    const record = encoded ?? (isHeld ? packItem : encodeRecord)(isCall ? items[0] : { items, limit })
     const send = (): void => {
       this.#sendHeld = undefined
       this.connection.expect(POLL_TIME)

@@ -256,6 +256,7 @@ class MapItems implements Source {
   readonly options: MapOptions
   size = 1
   isOver = false
+  readonly rests = new Set<Work>()
   readonly #source: ItemSource
   readonly #dealer: Dealer
   /** Functions of the program run in the asynchronous context in which the map was called. */
@@ -264,6 +265,8 @@ class MapItems implements Source {
   /** Items that the iterator has given and no work has yet, and their bytes. */
   #taken: unknown[] = []
   #takenBytes = 0
+  /** The iterator may change the last of them. */
+  #isUncopied = false
   /** An asynchronous iterator is asked for items. */
   #isAsking = false
   /** Infinity until the number of the items is certain. */
@@ -337,7 +340,9 @@ class MapItems implements Source {
     this.#takenBytes = 0
     this.#given += items.length
     const take = (results: readonly unknown[], from: number): void => this.#take({ first: first + from, results })
-    return new Work(this, items, this.options.retries ?? 0, take, this.fail)
+    const work = new Work(this, items, this.options.retries ?? 0, take, this.fail)
+    work.isUncopied = this.#isUncopied
+    return work
   }
 
   #takeItems(most: number): void {
@@ -378,7 +383,8 @@ class MapItems implements Source {
     this.#takenBytes += bytes
     this.#taken.push(value)
     // An asynchronous iterator may read its next item into the same object.
-    if (this.#source.isAsync && (bytes >= MOST_BYTES || !copyLast(this.#taken))) return false
+    this.#isUncopied = this.#source.isAsync && (bytes >= MOST_BYTES || !copyLast(this.#taken))
+    if (this.#isUncopied) return false
     return this.#taken.length < most && (this.#takenBytes < MOST_BYTES || this.options.chunkSize !== undefined)
   }
 

@@ -49,7 +49,8 @@ export function perform(tasks: Tasks, piece: Piece, client: Client): Promise<voi
   return outside.runInAsyncScope(performHere, undefined, tasks, piece, client)
 }
 
-async function performHere(tasks: Tasks, { task, isCall, items }: Piece, client: Client): Promise<void> {
+async function performHere(tasks: Tasks, piece: Piece, client: Client): Promise<void> {
+  const { task, isCall, items, limit = Infinity } = piece
   const { rank, send } = client
   const run = tasks[task] as undefined | ((...values: unknown[]) => unknown)
   const describe = (error: unknown) => describeThrown(error, rank, `the task ${task} on rank ${rank}`)
@@ -85,8 +86,10 @@ async function performHere(tasks: Tasks, { task, isCall, items }: Piece, client:
     const now = performance.now()
     const time = now - since
     const isFull = client.isFull?.() === true
+    const left = items.length - 1 - index
+    const isTooSlow = time >= REPLY_TIME && left > 1 && (left * time) / results.length > limit
     // Nobody waits for the rest of a map that has failed.
-    const isLast = index === items.length - 1 || thrown !== undefined || isFull
+    const isLast = left === 0 || thrown !== undefined || isFull || isTooSlow
     // A task may put its next result into the same object.
     if (!isLast && time < REPLY_TIME && copyLast(results)) continue
     let reply: Reply = { results, time, thrown, isLast, isFull }

@@ -10,6 +10,8 @@ export interface Piece {
   readonly items: readonly unknown[]
   /** The arguments of a call, if they are encoded already. They replace its item. */
   readonly encoded?: Encoded
+  /** Milliseconds. If its other items seem to take longer, the worker leaves them. @default it leaves none for that */
+  readonly limit?: number
 }
 
 /** The results of the next items of a piece, which took `time` ms. */
@@ -48,6 +50,8 @@ export interface Worker {
   /** It runs in the process that calls the tasks. So it works only if no other worker is left, on what has ended none. */
   readonly isCaller: boolean
   readonly places: number
+  /** It is on another host. */
+  readonly isFar?: boolean
   /** Its rank, if it takes calls from the queue itself. */
   readonly taker?: number | undefined
   /** Lets it take so many calls from the queue. */
@@ -197,8 +201,10 @@ export interface Source {
     /** Gives up the items that run, also when the map is over. */
     readonly signal?: AbortSignal | undefined
   }
-  /** Items of the latest work. */
+  /** Items of its largest work so far. */
   size: number
+  /** Of a map: works that a worker has left unfinished. Their other items come before new ones. */
+  readonly rests?: Set<Work>
   /** Items that are still to come; Infinity: unknown. */
   readonly remaining: number
   /** It is a map that has ended early. Items that have not started never do. */
@@ -214,7 +220,7 @@ export class Work {
   items: readonly unknown[]
   /** As in `Piece`. */
   encoded: Encoded | undefined
-  /** The call has no copy of its arguments, because the program has promised to leave them unchanged. */
+  /** Of a call: it has no copy of its arguments, because the program leaves them unchanged. Of a map: its iterator may change the last item. */
   isUncopied = false
   /** How often it may run again because its worker has died. */
   readonly retries: number
@@ -249,5 +255,19 @@ export class Work {
   /** Items for which somebody waits. */
   get left(): number {
     return this.isOver ? 0 : this.items.length - this.done
+  }
+
+  /** Moves its next items into a work of their own. */
+  split(most: number): Work {
+    const { source, items, done, retries, resolve, reject } = this
+    const part = new Work(
+      source,
+      items.slice(done, done + most),
+      retries,
+      (results, from) => resolve(results, done + from),
+      reject,
+    )
+    this.done += part.items.length
+    return part
   }
 }

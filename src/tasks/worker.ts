@@ -20,7 +20,7 @@ import { RoomFile } from './rooms.ts'
 import { expectSettling, perform, type Client, type Tasks } from './server.ts'
 import type { RankSettings } from './start-pool.ts'
 import { describeThrown, onUncaught } from './thrown.ts'
-import type { Readiness, Reply } from './work.ts'
+import type { Piece, Readiness, Reply } from './work.ts'
 
 const settings = JSON.parse(process.env['ZMPI_POOL'] ?? '') as RankSettings
 if (settings.version !== version)
@@ -135,7 +135,7 @@ function takeCalls(permits: number): void {
     const call = takeCall(queue as RoomFile, rank)
     if (call !== undefined) {
       permits--
-      void run(call.id, call.task, true, [call.values], true)
+      void run(call.id, call.task, true, { items: [call.values] }, true)
     } else if (!keepPlace(queue as RoomFile, rank, permits)) break
   }
   if (permits === 0) return
@@ -168,16 +168,24 @@ function onMessage(kind: number, id: number, number: number, value: () => unknow
   }
 }
 
+type Items = Pick<Piece, 'items' | 'limit'>
+
 function onPiece(isCall: boolean, id: number, task: number, value: unknown): void {
-  if (begun < tasksPerRank) return void run(id, task, isCall, isCall ? [value] : (value as unknown[]), false)
+  if (begun < tasksPerRank) return void run(id, task, isCall, isCall ? { items: [value] } : (value as Items), false)
   // The piece has crossed the news that this rank has done enough.
   const reply: Reply = { results: [], time: 0, thrown: undefined, isLast: true, isFull: true }
   connection.send(Topic.last, id, 0, reply)
 }
 
-function run(id: number, task: number, isCall: boolean, items: readonly unknown[], isQueued: boolean): Promise<void> {
+function run(
+  id: number,
+  task: number,
+  isCall: boolean,
+  { items, limit = Infinity }: Items,
+  isQueued: boolean,
+): Promise<void> {
   needed.set(id, true)
-  return perform(tasks, { task: names[task] ?? '', isCall, items }, clientAt(id, isQueued))
+  return perform(tasks, { task: names[task] ?? '', isCall, items, limit }, clientAt(id, isQueued))
 }
 
 async function load(): Promise<Tasks> {

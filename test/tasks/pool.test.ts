@@ -27,6 +27,14 @@ describe('a pool', function () {
       expect(stderr).to.include('a task has called the remote function fib')
     })
 
+  for (const [name, words] of [
+    ['pool', ['-n', '4', program('uneven-map.ts')]],
+    ['startPool', ['-n', '1', program('uneven-map.ts'), 'started']],
+  ] as const)
+    it(`deals slow items that follow quick ones to all ranks of ${name} @more`, async () => {
+      expect(await zmpirun(['--no-label', ...words])).to.include({ code: 0, stdout: '3\n', stderr: '' })
+    })
+
   describe('advice on cores @more', () => {
     const launcher = fileURLToPath(new URL('../../../bin/zmpirun.js', import.meta.url))
     const env = { ...process.env, NODE: process.execPath, LAUNCHER: launcher, SHELL: '/bin/sh', NO_COLOR: '1' }
