@@ -95,7 +95,9 @@ function call(task: Task): void {
 
 function map(task: Task): void {
   const options = { ...limitsOf(), chunkSize: random.pick([undefined, 1, 4]) }
-  const items = Array.from({ length: random.pick([0, 1, 5, 20, 60]) }, () => planOf(options.timeout !== undefined, 0.005))
+  const items = Array.from({ length: random.pick([0, 1, 5, 20, 60]) }, () =>
+    planOf(options.timeout !== undefined, 0.005),
+  )
   async function* slowly(): AsyncGenerator<Plan> {
     for (const item of items) yield item.id % 3 === 0 ? await pause(1, item) : item
   }
