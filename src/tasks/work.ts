@@ -220,7 +220,10 @@ export class Work {
   items: readonly unknown[]
   /** As in `Piece`. */
   encoded: Encoded | undefined
-  /** Of a call: it has no copy of its arguments, because the program leaves them unchanged. Of a map: its iterator may change the last item. */
+  /**
+   * A call has no copy of its arguments, because the program has promised to leave them unchanged. A piece of a map has none of its last
+   * item, which the iterator may change once the piece was sent.
+   */
   isUncopied = false
   /** How often it may run again because its worker has died. */
   readonly retries: number
