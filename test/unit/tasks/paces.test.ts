@@ -59,7 +59,7 @@ describe('the pieces of a map', () => {
     workers.push(new FakeWorker(dealer, 'rank 1'), new FakeWorker(dealer, 'rank 2'), new FakeWorker(dealer, 'rank 3'))
     expect(workers.map(({ oldest }) => oldest?.items.flat())).to.deep.equal([[10], [11], ['call'], [12]])
     expect(dealer.state).to.deep.equal({ ready: 4, running: 4, waiting: 60, done: 10, failed: 0 })
-    while (workers.some(({ pieces }) => pieces.size > 0)) for (const worker of workers) answer(worker, 0.1)
+    while (workers.some(({ pieces }) => pieces.size > 0)) for (const worker of workers.toReversed()) answer(worker, 0.1)
     expect(await results).to.deep.equal(numbers(1000))
     expect(dealer.state).to.deep.equal({ ready: 4, running: 0, waiting: 0, done: 1001, failed: 0 })
   })
