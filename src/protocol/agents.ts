@@ -15,7 +15,7 @@ import { isIPv6 } from 'node:net'
 import { readOr } from '../errors.ts'
 import {
   enclosureOf,
-  lengthOf,
+  totalLengthOf,
   slicesOf,
   type AgentMessage,
   type Enclosure,
@@ -195,7 +195,7 @@ export class Framing {
       return slices
     })
     const own = [Buffer.from(JSON.stringify(message)), ...(bytes === undefined ? [] : [bytes])]
-    if (lengthOf(enclosed) <= MOST_ENCLOSED) return [[...own, ...enclosed]]
+    if (totalLengthOf(enclosed) <= MOST_ENCLOSED) return [[...own, ...enclosed]]
     if (only !== undefined && only === this.#sent) return [[AGAIN_DOCUMENT], own]
     this.#sent = only
     return [...enclosed.map((frame) => [BEAT_DOCUMENT, frame]), own]

@@ -189,7 +189,7 @@ export function slicesOf<B extends Uint8Array>(pieces: readonly B[], most = SLIC
   return slices
 }
 
-export function lengthOf(pieces: readonly Uint8Array[]): number {
+export function totalLengthOf(pieces: readonly Uint8Array[]): number {
   return pieces.reduce((sum, { length }) => sum + length, 0)
 }
 
@@ -205,7 +205,7 @@ function enclose(enclosure: Enclosure): readonly Uint8Array[] {
   const { pieces, path = '' } = enclosure
   if (typeof pieces !== 'object') return []
   enclosure.pieces = pieces.length
-  const bytes = lengthOf(pieces)
+  const bytes = totalLengthOf(pieces)
   if (bytes < LARGE) {
     enclosure.text = Buffer.concat(pieces).toString('base64')
     return []

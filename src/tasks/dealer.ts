@@ -368,8 +368,8 @@ export class Dealer {
     const { task, isCall, options } = source
     work.id = ++this.#latestId
     this.#takers?.forgetVacancy(state)
-    const limit = this.#paces.limitFor(state.worker, work)
-    const piece = { task, isCall, items: done === 0 ? items : items.slice(done), limit }
+    const longestRest = this.#paces.longestRestFor(state.worker, work)
+    const piece = { task, isCall, items: done === 0 ? items : items.slice(done), longestRest }
     const mayCompute = state.works.size > 0 && this.#workers.size > 1
     try {
       state.worker.send(work.id, encoded === undefined ? piece : { ...piece, encoded }, isLimited, mayCompute)

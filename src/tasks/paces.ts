@@ -55,8 +55,8 @@ export class Paces {
     return Math.max(1, Math.floor(Math.min(Math.max(near, far), GROWTH * size, MOST_ITEMS)))
   }
 
-  /** The `limit` of a `Piece`. A work stays whole if the user has chosen its size, if it cannot be sent again, or after a death. */
-  limitFor(worker: Worker, { source, isUncopied, deaths }: Work): number {
+  /** See `Piece`. A work stays whole if the user has chosen its size, if it cannot be sent again, or after a death. */
+  longestRestFor(worker: Worker, { source, isUncopied, deaths }: Work): number {
     const staysWhole = source.options.chunkSize !== undefined || isUncopied || deaths > 0
     return staysWhole ? Infinity : TOO_LONG * this.#timeFor(worker)
   }

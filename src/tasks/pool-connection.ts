@@ -28,7 +28,7 @@ import {
 export const Topic = Object.freeze({
   /** To a rank: a call. [its task, as `loaded` counts them; a list of its arguments] */
   call: 0,
-  /** Items of a map. [the same; `items` and `limit` of the `Piece`] */
+  /** Items of a map. [the same; `items` and `longestRest` of the `Piece`] */
   items: 1,
   /** From a rank: the only result of a piece. [the milliseconds that it took; the result] */
   result: 2,

@@ -111,12 +111,17 @@ export class RankProcess implements Worker {
     return this.#socket === undefined
   }
 
-  send(id: number, { task, isCall, items, encoded, limit }: Piece, _isLimited: boolean, mayCompute: boolean): void {
+  send(
+    id: number,
+    { task, isCall, items, encoded, longestRest }: Piece,
+    _isLimited: boolean,
+    mayCompute: boolean,
+  ): void {
     const number = this.tasks?.indexOf(task) ?? -1
     if (number < 0)
       throw new Error(`${this.name} has no task ${task}, because the module has changed since the pool started`)
     const isHeld = mayCompute && !this.connection.canWithdraw && performance.now() - this.#heardAt > FRESH
-    const record = encoded ?? (isHeld ? packItem : encodeRecord)(isCall ? items[0] : { items, limit })
+    const record = encoded ?? (isHeld ? packItem : encodeRecord)(isCall ? items[0] : { items, longestRest })
     const send = (): void => {
       this.#sendHeld = undefined
       this.connection.expect(POLL_TIME)

@@ -50,7 +50,7 @@ export function perform(tasks: Tasks, piece: Piece, client: Client): Promise<voi
 }
 
 async function performHere(tasks: Tasks, piece: Piece, client: Client): Promise<void> {
-  const { task, isCall, items, limit = Infinity } = piece
+  const { task, isCall, items, longestRest = Infinity } = piece
   const { rank, send } = client
   const run = tasks[task] as undefined | ((...values: unknown[]) => unknown)
   const describe = (error: unknown) => describeThrown(error, rank, `the task ${task} on rank ${rank}`)
@@ -87,7 +87,7 @@ async function performHere(tasks: Tasks, piece: Piece, client: Client): Promise<
     const time = now - since
     const isFull = client.isFull?.() === true
     const left = items.length - 1 - index
-    const isTooSlow = time >= REPLY_TIME && left > 1 && (left * time) / results.length > limit
+    const isTooSlow = time >= REPLY_TIME && left > 1 && (left * time) / results.length > longestRest
     // Nobody waits for the rest of a map that has failed.
     const isLast = left === 0 || thrown !== undefined || isFull || isTooSlow
     // A task may put its next result into the same object.

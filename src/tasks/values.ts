@@ -3,7 +3,7 @@
  * record is two words, the type of the value and the length of the record, and then the bytes of the value.
  */
 import * as fs from 'node:fs'
-import { LARGE, lengthOf, SLICE, slicesOf, takeFirst, type Enclosure } from '../protocol/control.ts'
+import { LARGE, totalLengthOf, SLICE, slicesOf, takeFirst, type Enclosure } from '../protocol/control.ts'
 import { loadNative } from '../transport/native.ts'
 import { bodyOf } from '../wire/body.ts'
 import { Codec } from '../wire/codec.ts'
@@ -147,12 +147,12 @@ export function packItem(value: unknown): Item & Encoded {
 
 /** Copies pieces into few buffers, of at most `SLICE` bytes each. */
 export function joinPieces(pieces: readonly Uint8Array[]): Buffer[] {
-  if (lengthOf(pieces) < HUGE_BYTES) return [Buffer.concat(pieces)]
+  if (totalLengthOf(pieces) < HUGE_BYTES) return [Buffer.concat(pieces)]
   const slices = slicesOf(pieces)
   const joined: Buffer[] = []
   while (slices.length > 0) {
     const next = takeFirst(slices, SLICE)
-    joined.push(writePieces(newBytes(lengthOf(next)), next) as Buffer)
+    joined.push(writePieces(newBytes(totalLengthOf(next)), next) as Buffer)
   }
   return joined
 }
@@ -160,7 +160,7 @@ export function joinPieces(pieces: readonly Uint8Array[]): Buffer[] {
 export function unpackItem(item: Pick<Item, 'type' | 'pieces'> | Copy): unknown {
   if ('decode' in item) return item.decode()
   const pieces = item.pieces as readonly Uint8Array[]
-  const incoming = new IncomingValue(item.type, lengthOf(pieces))
+  const incoming = new IncomingValue(item.type, totalLengthOf(pieces))
   for (const piece of pieces) incoming.add(piece)
   return incoming.decode()
 }

@@ -11,7 +11,7 @@ export interface Piece {
   /** The arguments of a call, if they are encoded already. They replace its item. */
   readonly encoded?: Encoded
   /** Milliseconds. If its other items seem to take longer, the worker leaves them. @default it leaves none for that */
-  readonly limit?: number
+  readonly longestRest?: number
 }
 
 /** The results of the next items of a piece, which took `time` ms. */

@@ -168,7 +168,7 @@ function onMessage(kind: number, id: number, number: number, value: () => unknow
   }
 }
 
-type Items = Pick<Piece, 'items' | 'limit'>
+type Items = Pick<Piece, 'items' | 'longestRest'>
 
 function onPiece(isCall: boolean, id: number, task: number, value: unknown): void {
   if (begun < tasksPerRank) return void run(id, task, isCall, isCall ? { items: [value] } : (value as Items), false)
@@ -181,11 +181,11 @@ function run(
   id: number,
   task: number,
   isCall: boolean,
-  { items, limit = Infinity }: Items,
+  { items, longestRest = Infinity }: Items,
   isQueued: boolean,
 ): Promise<void> {
   needed.set(id, true)
-  return perform(tasks, { task: names[task] ?? '', isCall, items, limit }, clientAt(id, isQueued))
+  return perform(tasks, { task: names[task] ?? '', isCall, items, longestRest }, clientAt(id, isQueued))
 }
 
 async function load(): Promise<Tasks> {

@@ -8,7 +8,7 @@ import {
   ControlWriter,
   encodeLine,
   enclosureOf,
-  lengthOf,
+  totalLengthOf,
   LineDecoder,
   type AgentMessage,
   type RankMessage,
@@ -87,7 +87,9 @@ describe('control channel', () => {
       return bytes.length
     })
     writer.write(encodeLine({ type: 'answer', number: 0, content: { pieces } }))
-    expect(read.map((message) => lengthOf(enclosureOf(message)?.pieces as Buffer[]))).to.deep.equal([5000 * 2 ** 20])
+    expect(read.map((message) => totalLengthOf(enclosureOf(message)?.pieces as Buffer[]))).to.deep.equal([
+      5000 * 2 ** 20,
+    ])
   })
 
   it('sends the bytes of a request as they were, though the rank changes them while the channel is full', () => {

@@ -86,7 +86,7 @@ describe('the pieces of a map', () => {
         dealer.died(worker, 'was killed')
         worker = new FakeWorker(dealer, 'rank 0')
       }
-      const limit = worker.oldest?.limit
+      const limit = worker.oldest?.longestRest
       worker.answer()
       dealer.died(worker, 'has ended')
       return limit
@@ -107,7 +107,7 @@ describe('the pieces of a map', () => {
       const replies: Reply[] = []
       const tasks = { take: (time: number): number => (now += time) }
       const send = (reply: Reply): boolean => replies.push(reply) > 0
-      await perform(tasks, { task: 'take', isCall: false, items, limit }, { rank: 1, send })
+      await perform(tasks, { task: 'take', isCall: false, items, longestRest: limit }, { rank: 1, send })
       expect(replies.flatMap(({ results }) => results)).to.have.length(ran)
       expect(replies.at(-1)).to.include({ isLast: true, thrown: undefined })
     })

@@ -1,6 +1,6 @@
 import { expect } from 'chai'
 import { decode, Framing, type Order, type Report } from '../../../../src/protocol/agents.ts'
-import { enclosureOf, lengthOf, type RankMessage } from '../../../../src/protocol/control.ts'
+import { enclosureOf, totalLengthOf, type RankMessage } from '../../../../src/protocol/control.ts'
 
 /** All that the other side receives. */
 function arrivalsOf(message: Order | Report, bytes?: Buffer, [sender, receiver] = [new Framing(), new Framing()]) {
@@ -56,7 +56,7 @@ describe('messages between hosts', () => {
       const reply = { pieces: [bytes.subarray(0, 5), bytes.subarray(5)] }
       return { type: 'said', rank: 0, message: { type: 'request', number: 0, content: { reply } } }
     }
-    expect(Math.max(...new Framing().encode(said()).map(lengthOf))).to.be.below(300_000)
+    expect(Math.max(...new Framing().encode(said()).map(totalLengthOf))).to.be.below(300_000)
     const ends: [Framing, Framing] = [new Framing(), new Framing()]
     for (const report of [said(), said()]) {
       const arrived = arrivalsOf(report, undefined, ends).map(({ message }) => message)
