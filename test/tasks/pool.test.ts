@@ -35,6 +35,16 @@ describe('a pool', function () {
       expect(await zmpirun(['--no-label', ...words])).to.include({ code: 0, stdout: '3\n', stderr: '' })
     })
 
+  for (const [name, words, isFar] of [
+    ['pool', ['-n', '2', program('far-pieces.ts')], false],
+    ['pool', ['--launcher', 'local', '-H', 'one:1,two:1', program('far-pieces.ts')], true],
+    ['startPool', ['-n', '1', program('far-pieces.ts'), '{"ranks":1}'], false],
+    ['startPool', ['-n', '1', program('far-pieces.ts'), '{"launcher":"local","hosts":"other:1"}'], true],
+  ] as const)
+    it(`gives ${isFar ? 'long pieces to a far' : 'short pieces to a near'} rank of ${name} if replies are late @more`, async () => {
+      expect(await zmpirun(['--no-label', ...words])).to.include({ code: 0, stdout: `${isFar}\n`, stderr: '' })
+    })
+
   describe('advice on cores @more', () => {
     const launcher = fileURLToPath(new URL('../../../bin/zmpirun.js', import.meta.url))
     const env = { ...process.env, NODE: process.execPath, LAUNCHER: launcher, SHELL: '/bin/sh', NO_COLOR: '1' }
