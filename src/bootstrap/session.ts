@@ -26,13 +26,6 @@ export interface Opening {
   readonly bound?: string | undefined
 }
 
-function announce({ address, bound }: Opening, say: (message: RankMessage) => void): void {
-  const tell = (where: string): void => say({ type: 'open', address: where, host: hostname() })
-  say({ type: 'join' })
-  if (bound !== undefined) return tell(bound)
-  address.then(tell, (error: unknown) => say({ type: 'broken', reason: `cannot open its sockets: ${String(error)}` }))
-}
-
 /** Milliseconds after which a wait for a change counts as one of a deadlock. */
 const SHORT_WAIT = 50
 
@@ -254,13 +247,24 @@ export class RankSession {
         if (peer !== this.rank) endpoint.departed(peer, { how: 'exited', detail: 'gone on to run tasks' })
     const control = this.#control
     if (control !== undefined) {
-      if (opening !== undefined) announce(opening, (message) => control.send(message))
+      if (opening !== undefined) this.#announce(opening, control)
       this.#detector = this.#detectBlocking(endpoint, control)
     }
     process.on('beforeExit', () => this.#atEnd())
     process.prependListener('exit', (code) => this.#atExit(code))
     this.#exit.guardExit()
     return endpoint
+  }
+
+  #announce({ address, bound }: Opening, control: ControlClient): void {
+    const tell = (where: string): void => control.send({ type: 'open', address: where, host: hostname() })
+    control.send({ type: 'join' })
+    if (bound !== undefined) return tell(bound)
+    address.then(tell, (error: unknown) => {
+      control.send({ type: 'broken', reason: `cannot open its sockets: ${String(error)}` })
+      // The launcher ends this process. Until then, operations that wait must not look like a mistake of the program.
+      void this.during(new Promise(() => {}))
+    })
   }
 
   #hear(message: AgentMessage): void {
