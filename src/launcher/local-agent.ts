@@ -31,7 +31,7 @@ const CHECK_GROUP = 20
 const EXIT_STOPPED = 143
 /** After so many milliseconds of starting ranks, signals and messages have a turn. */
 const STARTING = 50
-/** Milliseconds between two checks for stopped processes, and of this process's memory. */
+/** Milliseconds between two checks for stopped processes, of this process's memory, and of the age of the job's files. */
 const CHECK_STATES = 1000
 /** Leases, and at least milliseconds, for a connection to another host. TCP tries again within twice the length of an outage. */
 const LEASES = 2
@@ -100,6 +100,7 @@ export class LocalAgent implements Agent {
     this.#checks = setInterval(() => {
       this.#findStopped()
       this.#killOrder.update([...this.#ranks.values()].map((rank) => rank.process))
+      this.#reaper.touch()
     }, CHECK_STATES).unref()
     void this.#startAll(ranks)
   }

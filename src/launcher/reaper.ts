@@ -5,10 +5,10 @@
  * have started in sessions of their own. If this process dies before, for whatever reason, a shell in a session of its own notices the end
  * of the pipe from here and cleans up. Ranks need not cooperate, so busy loops and programs that do not use zmpi are killed too.
  */
-import { lstatSync, mkdirSync, readFileSync, rmSync } from 'node:fs'
+import { lstatSync, lutimesSync, mkdirSync, readdirSync, readFileSync, rmSync } from 'node:fs'
 import type { Socket } from 'node:net'
 import { tmpdir } from 'node:os'
-import { resolve } from 'node:path'
+import { join, resolve } from 'node:path'
 import { MpiError, readOr } from '../errors.ts'
 import { nextTurn, ownRandom, pause } from '../globals.ts'
 import { createWindowsDirectory, isWindows } from '../protocol/windows.ts'
@@ -59,12 +59,16 @@ const READ_AT_ONCE = 100
  * often: on a busy host, one always ends.
  */
 const SPARE_LISTS = 4
+/** Milliseconds after which the files of a job get a new date. */
+const TOUCH_INTERVAL = 3_600_000
 
 export class Reaper {
   readonly #path: string
   readonly #isTree: boolean
   readonly #shell: Child | undefined
   readonly #input: Socket | undefined
+  /** By `Date.now()`, which also counts the time for which the machine sleeps. */
+  #touchedAt = Date.now()
 
   /** @param path is removed at the end, or when this process dies. If the user has named it as a `file`, a directory stays */
   constructor(path: string, kind: 'directory' | 'file') {
@@ -91,6 +95,15 @@ export class Reaper {
   /** The shell still has the user that has started the ranks. A server may have changed its own, and then cannot signal them. */
   signal(group: number, signal: NodeJS.Signals): void {
     this.#input?.write(`!${signal.slice('SIG'.length)} ${group}\n`)
+  }
+
+  /** Gives the directory and its files a new date, if that is due. Systems remove old temporary files, macOS after three days. */
+  touch(): void {
+    const now = Date.now()
+    if (Math.abs(now - this.#touchedAt) < TOUCH_INTERVAL) return
+    this.#touchedAt = now
+    for (const name of ['', ...readOr([], () => readdirSync(this.#path))])
+      readOr(undefined, () => lutimesSync(join(this.#path, name), now / 1000, now / 1000))
   }
 
   /**

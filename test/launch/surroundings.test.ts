@@ -119,6 +119,14 @@ describe('what a rank gets', () => {
     expect(stdout).to.equal('700\n')
   })
 
+  for (const when of ['before', 'after'])
+    it(`is a report if that directory is removed ${when} the rank has opened its socket there @more`, async () => {
+      const { code, stderr } = await zmpirun(['-n', '2', '--transport', 'zmq', program('cleaned.mjs'), when])
+      expect(code).to.equal(70)
+      expect(stderr).to.match(/^zmpirun: rank 0 .*\/zmpi-\w{6}(\/0)? was removed, as by a program that cleans/m)
+      expect(stderr).to.include('next: set TMPDIR').and.not.include('can never come')
+    })
+
   it("is that directory also beside another program's file that is named after the job of Slurm @more", async () => {
     const place = mkdtempSync(join(tmpdir(), 'z'))
     mkdirSync(join(place, 'logs'))

@@ -1,5 +1,7 @@
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
+import { lstatSync, readdirSync } from 'node:fs'
+import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { setTimeout as pause } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
@@ -113,6 +115,24 @@ describe('a session', function () {
     expect((death as Error).cause)
       .to.be.instanceOf(RangeError)
       .and.include({ message: 'forgotten', rank: 1 })
+  })
+
+  it('keeps its files too young for a program that removes old temporary files @more', async () => {
+    ranks = await startSession({ ...SETTINGS, transport: 'zmq' })
+    const [directory = ''] = await ranks.run(() => process.env['ZMPI_JOB_DIR'])
+    const paths = ['', ...readdirSync(directory)].map((name) => join(directory, name))
+    expect(paths.filter((path) => lstatSync(path).isSocket())).to.have.length(3)
+    const { now } = Date
+    const inTwoDays = now() + 2 * 86_400_000
+    const isYoung = (path: string): boolean => Math.min(lstatSync(path).atimeMs, lstatSync(path).mtimeMs) >= inTwoDays
+    Date.now = () => inTwoDays + 1000
+    try {
+      const deadline = performance.now() + 20_000
+      while (!paths.every(isYoung) && performance.now() < deadline) await pause(50)
+      expect(paths.filter((path) => !isYoung(path))).to.deep.equal([])
+    } finally {
+      Date.now = now
+    }
   })
 
   it('says that the heap of a rank was full @more', async () => {

@@ -6,6 +6,9 @@
  * thread, when the program may have transferred its array. Of a long payload only some pieces are copied at a time. The others wait
  * until the peer has acknowledged those. `locate` tells the address of a peer.
  */
+import { statSync } from 'node:fs'
+import { dirname } from 'node:path'
+import { readOr } from '../../errors.ts'
 import type { Body } from '../../wire/body.ts'
 import { HEADER_BYTES, Header, isPieceGone, writeHeader } from '../../wire/header.ts'
 import { bytesOf } from '../../wire/types.ts'
@@ -322,10 +325,11 @@ export class ZeromqTransport implements Transport {
   }
 
   open(): void {
+    const { bind } = this.#settings
     try {
-      this.address = this.#inbox.bindNow(this.#settings.bind)
+      this.address = this.#inbox.bindNow(bind)
     } catch (error) {
-      throw new Error(`cannot listen at ${this.#settings.bind}`, { cause: error })
+      throw removalOf(dirname(bind)) ?? new Error(`cannot listen at ${bind}`, { cause: error })
     }
     const native = loadNative()
     if (typeof native !== 'string') native.keepFreedMemory()
@@ -446,14 +450,20 @@ export class ZeromqTransport implements Transport {
   }
 
   #connection(peer: number): PeerConnection {
-    const { job, rank, locate } = this.#settings
+    const { job, rank } = this.#settings
     return (this.#connections[peer] ??= new PeerConnection(
       nameOf(job, rank),
-      locate(peer),
+      this.#locate(peer),
       this.#settings,
       this.#pool,
       (reason) => this.#unreachable(peer, reason),
     ))
+  }
+
+  /** ZeroMQ does not report a missing socket file. This rank checks its own, because that of a peer also goes when the peer ends. */
+  #locate(peer: number): Promise<string> {
+    const removal = removalOf(this.address)
+    return removal === undefined ? this.#settings.locate(peer) : Promise.reject(removal)
   }
 
   readonly #arrived = (message: Frames): void => {
@@ -509,6 +519,13 @@ export class ZeromqTransport implements Transport {
     this.drop(peer)
     this.#receiver.lost(peer, reason, isGarbled)
   }
+}
+
+/** An error if the address names a file or a directory that is not there. */
+function removalOf(address: string): Error | undefined {
+  const [, path] = /^ipc:\/\/(\/.*)$/s.exec(address) ?? []
+  const isMissing = path !== undefined && readOr(false, () => statSync(path, { throwIfNoEntry: false }) === undefined)
+  return isMissing ? new Error(`${path} was removed, as by a program that cleans temporary files`) : undefined
 }
 
 /** The name of a rank's connections. By this name, messages of other jobs are dropped before they are read. */
