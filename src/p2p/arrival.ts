@@ -3,7 +3,7 @@ import type { Body } from '../wire/body.ts'
 import { FLAG_SYNCHRONOUS, type Header } from '../wire/header.ts'
 import { Parts } from '../wire/parts.ts'
 import { Code, allocate, isRaw, take } from '../wire/payload.ts'
-import { byteLengthOf, bytesOf, type Envelope, type TypedArray } from '../wire/types.ts'
+import { byteLengthOf, type Envelope, type TypedArray } from '../wire/types.ts'
 import { accepts, type PostedReceive } from './receive.ts'
 
 const PAGE = 4096
@@ -148,7 +148,10 @@ export class Transfer {
 
   #allocate(): Uint8Array {
     const { type, bytes } = this.arrival
-    if (this.isDirect && this.#target !== undefined) return bytesOf(this.#target).subarray(0, bytes)
+    const target = this.isDirect ? this.#target : undefined
+    // Under Node 20, the whole target may have more bytes than a view.
+    if (target !== undefined)
+      return new Uint8Array(target.buffer, target.byteOffset, Math.min(bytes, target.byteLength))
     const { value, memory } = allocate(type, bytes)
     this.held = value ?? memory
     return memory

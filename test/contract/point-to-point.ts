@@ -440,6 +440,15 @@ export function pointToPointSuite(name: string, start: Start): void {
       await sent
     })
 
+    it('receiveInto takes a target of more bytes than a view of Node 20 has @more', async () => {
+      const [a, b] = (await ranks(2)) as [RankCommunicator, RankCommunicator]
+      // The system gives only the pages that are used.
+      const target = new Float64Array(2 ** 29 + 1)
+      const value = new Float64Array(300_000).fill(1.5)
+      const [{ count }] = await Promise.all([b.receiveInto(target, 0), a.send(value, 1)])
+      expect([count, target[0], target[count - 1], target[count]]).to.deep.equal([value.length, 1.5, 1.5, 0])
+    })
+
     it('receiveInto fills the front of the target and leaves the rest alone', async () => {
       const [a, b] = (await ranks(2)) as [RankCommunicator, RankCommunicator]
       for (const length of [3, 400_000]) {
