@@ -282,8 +282,7 @@ export async function readArray<A extends TypedArray>(
     const array = new (wanted ?? Type)(npy.elementCount(shape))
     // A rank that has not communicated has no system calls yet.
     if (array.byteLength >= LARGE) loadNative()
-    await readBlock(file, npy.placesIn(whole, from, shape), inHugePages(array), head.length)
-    if (!isNative) npy.swapBytes(array)
+    await readBlock(file, npy.placesIn(whole, from, shape), inHugePages(array), head.length, isNative)
     return { array: array as A, shape, start: from, whole }
   } finally {
     await file.close()
@@ -315,25 +314,31 @@ function blockIn(
 
 /** Bytes to read at a time. */
 const READ = 1024 * 1024
+/** The same if all of them are needed. Node reads less than 2 GiB at once, and a view of Node 20 has at most 4 GiB. */
+const MOST_BYTES = 2 ** 30
 
 /** Reads a block, with what lies between its elements. */
-async function readBlock(file: FileHandle, places: npy.Places, array: TypedArray, begin: number): Promise<void> {
+async function readBlock(
+  file: FileHandle,
+  places: npy.Places,
+  array: TypedArray,
+  begin: number,
+  isNative: boolean,
+): Promise<void> {
   const bytes = array.BYTES_PER_ELEMENT
   let buffer: TypedArray | undefined
   for (let at = 0, next = 0; at < places.count; at = next) {
     const first = places.of(at)
-    next = places.areInLine(at, places.count) ? places.count : places.before(first + READ / bytes)
+    next = places.before(first + (places.areInLine(at, places.count) ? MOST_BYTES : READ) / bytes)
     const isInLine = places.areInLine(at, next)
     if (!isInLine) buffer ??= new (array.constructor as npy.ElementType)(READ / bytes)
     const read =
       buffer === undefined || isInLine ? array.subarray(at, next) : buffer.subarray(0, places.of(next - 1) + 1 - first)
     await readAll(file, bytesOf(read), begin + first * bytes)
     if (!isInLine) npy.copyElements({ array: read, places, base: first }, npy.inLine(array, 0), at, next)
+    if (!isNative) npy.swapBytes(array.subarray(at, next))
   }
 }
-
-/** Most bytes of one call: Node allows less than 2 GiB. */
-const MOST_BYTES = 2 ** 30
 
 async function readAll(file: FileHandle, bytes: Uint8Array, position: number): Promise<void> {
   for (let done = 0; done < bytes.length;) {

@@ -1,5 +1,14 @@
 import { execFileSync, spawnSync } from 'node:child_process'
-import { existsSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
+import {
+  appendFileSync,
+  existsSync,
+  mkdtempSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  truncateSync,
+  writeFileSync,
+} from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect } from 'chai'
@@ -194,6 +203,16 @@ describe('arrays in files', () => {
         start: [],
         whole: [],
       })
+  })
+
+  it('may have more bytes than a view of Node 20 has @more', async function () {
+    this.timeout(180_000)
+    const length = 2 ** 29 + 2
+    writeFileSync(path, saved("'>i8'", `(${length},)`, Buffer.from('0000000000000001', 'hex')))
+    truncateSync(path, statSync(path).size + 8 * (length - 2))
+    appendFileSync(path, Buffer.from('0000000000000002', 'hex'))
+    const { array } = await readArray(path, { type: BigInt64Array }, ranksOf(1)[0])
+    expect([array.length, array[0], array.at(-2), array.at(-1)]).to.deep.equal([length, 1n, 0n, 2n])
   })
 
   for (const [descr, order, text] of [
