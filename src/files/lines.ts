@@ -1,5 +1,5 @@
 /** Text files that all ranks read together, and `lines`. A line belongs to the rank in whose part of the bytes it begins. */
-import { isUtf8 } from 'node:buffer'
+import { constants, isUtf8 } from 'node:buffer'
 import { closeSync, fstatSync, openSync, readSync, statSync } from 'node:fs'
 import { open, type FileHandle } from 'node:fs/promises'
 import { crc32 } from 'node:zlib'
@@ -207,6 +207,8 @@ const NEWLINE = 10
 const CHUNK = 256 * 1024
 /** Bytes to decode at a time. V8 takes new pages from the system for longer texts, which takes ten times as long. */
 const PIECE = 64 * 1024
+/** Bytes of the longest text. */
+const { MAX_STRING_LENGTH } = constants
 
 /** A text file that this rank has open. */
 export type TextFile = ReturnType<typeof textFile>
@@ -217,7 +219,10 @@ function textFile(
   { encoding, decode }: ReturnType<typeof decoderOf>,
   { begin, size }: Bounds,
 ) {
-  /** The bytes from `from` to `to`, some whole lines at a time. They are valid until the next ones are asked for. */
+  /**
+   * The bytes from `from` to `to`, some whole lines at a time. They are valid until the next ones are asked for. Only a line that is too
+   * long for a text comes in parts.
+   */
   async function* pieces(from: number, to: number) {
     let buffer = Buffer.allocUnsafeSlow(CHUNK)
     /** Bytes in the buffer, and where they begin in the file. */
@@ -227,7 +232,8 @@ function textFile(
       const { bytesRead } = await file.read(buffer, held, Math.min(buffer.length - held, to - position), position)
       if (bytesRead === 0) throw new Error(`the file was shortened to ${position} bytes while ranks read it`)
       held += bytesRead
-      const end = start + held === to ? held : buffer.lastIndexOf(NEWLINE, held - 1) + 1
+      const whole = start + held === to ? held : buffer.lastIndexOf(NEWLINE, held - 1) + 1
+      const end = whole === 0 && held > MAX_STRING_LENGTH ? held : whole
       for (let at = 0, next = 0; at < end; at = next) {
         next = at + PIECE < end ? buffer.indexOf(NEWLINE, at + PIECE) + 1 || end : end
         yield { bytes: buffer.subarray(at, Math.min(next, end)), position: start + at }
@@ -259,6 +265,10 @@ function textFile(
   /** The same as `pieces`, as text. */
   async function* texts(from: number, to: number) {
     for await (const { bytes, position } of pieces(from, to)) {
+      if (bytes.length > MAX_STRING_LENGTH) {
+        const legal = `lines of up to ${Math.floor((MAX_STRING_LENGTH - PIECE) / 2 ** 20)} MiB, which end with \\n`
+        throw await errorAt(position + bytes.length - 1, 0, `it is too long for a string; legal: ${legal}`)
+      }
       const text = decode(bytes)
       if (text === undefined) {
         const all = bytes.toString('latin1').split('\n')

@@ -1,4 +1,4 @@
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { mkdtempSync, rmSync, truncateSync, writeFileSync } from 'node:fs'
 import { appendFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -196,6 +196,16 @@ describe('rows of a table', () => {
       'a',
       'b',
     ])
+  })
+
+  it('name a line that is too long for a string, and come whole behind it @more', async function () {
+    this.timeout(180_000)
+    writeFileSync(path, 'first\nsecond\n')
+    truncateSync(path, 5 * 2 ** 30)
+    await appendFile(path, '\nlast')
+    const found = await Promise.all((jobs[1] as TestJob).ranks.map((rank) => joined(lines(path, rank))))
+    expect(found[0]).to.match(/table\.csv, line 3: it is too long for a string; legal: lines of up to \d+ MiB/)
+    expect(found[1]).to.equal('last')
   })
 
   it('refuse wrong arguments at once', () => {
