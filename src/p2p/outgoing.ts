@@ -1,6 +1,7 @@
 /** Sends that have not left at once, and the memory in which their payloads wait. */
 import type { Transport } from '../transport/transport.ts'
 import { newBytes, writePieces } from '../wire/new-memory.ts'
+import { checkBytes } from '../wire/payload.ts'
 import { byteLengthOf } from '../wire/types.ts'
 import type { CallSite, DescribedSend, Scope } from './operation.ts'
 import type { Outstanding } from './waits.ts'
@@ -146,6 +147,7 @@ export class SendBuffer {
     const pieces = [body, ...rest]
     let length = 0
     for (const { byteLength } of pieces) length += byteLength
+    checkBytes(length)
     return writePieces(this.#memory(length), pieces)
   }
 

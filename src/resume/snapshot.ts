@@ -239,7 +239,13 @@ class Inspection {
   }
 
   #visitObject(value: object): void {
-    this.#seen.add(value)
+    try {
+      this.#seen.add(value)
+    } catch {
+      throw new RangeError(
+        `state has more objects and arrays than a Set can list; legal: at most ${this.#seen.size}, so keep its numbers in typed arrays`,
+      )
+    }
     if (types.isProxy(value)) throw this.#unsavable('a Proxy')
     if (types.isSharedArrayBuffer(value)) throw this.#unsavable('shared memory')
     if (!isKnown(value)) throw this.#unsavable(`an instance of ${value.constructor?.name || 'a class'}`)

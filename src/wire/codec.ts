@@ -98,7 +98,7 @@ export class Codec {
 
   /**
    * The bytes of a value. Throws a `TypeError` that names the path of what no message carries (functions, symbols,
-   * instances of classes), a `RangeError` for a value nested too deep, or whatever the value's own getters throw.
+   * instances of classes), a `RangeError` for a value that is too large or too deep, or whatever the value's own getters throw.
    *
    * @param limit bytes; a larger tree may be in parts (wire/parts). @default none is
    */
@@ -166,6 +166,7 @@ export class Codec {
     const isCostly = type === Code.graph || (this.#encoder?.tagBytes ?? 0) > (ALLOCATING + bytes) / ENCODING
     // Each send would copy so long a message into new memory.
     if (!isCostly && bytes <= KEPT_BYTES) return undefined
+    checkBytes(bytes)
     const whole = isLasting ? body : writePieces(newBytes(bytes), [body, ...rest])
     return new Prepared({ type, bytes, body: whole, rest: NO_REST, isLasting: true })
   }

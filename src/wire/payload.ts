@@ -68,11 +68,11 @@ export function rawCodeOf(value: object): number | undefined {
   return CODES.get(Object.getPrototypeOf(value))
 }
 
-/** Throws a `RangeError` for an array that is so long that no receiver could allocate it. */
+/** Throws a `RangeError` for a value that is so large that no receiver could allocate it. */
 export function checkBytes(bytes: number): void {
   if (bytes > constants.MAX_LENGTH)
     throw new RangeError(
-      `value has ${bytes} bytes; legal: at most ${constants.MAX_LENGTH} bytes an array in this Node.js; send it in parts`,
+      `value has ${bytes} bytes; legal: at most ${constants.MAX_LENGTH} bytes in this Node.js; send it in parts`,
     )
 }
 

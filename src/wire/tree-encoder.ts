@@ -287,7 +287,10 @@ export class TreeEncoder {
     this.#doubles[2] = textAt
     const end = textAt + textBytes
     const length = this.outside.length === 0 ? end : padded(end)
-    if (length > this.#bytes.length) this.#move(padded(length))
+    if (length > this.#bytes.length) {
+      checkBytes(length)
+      this.#move(padded(length))
+    }
     const bytes = this.#bytes
     if (blockBytes > 0) this.#writeBlocks(blocksAt)
     if (tagBytes <= SMALL_BYTES) for (let i = 0; i < tagBytes; i++) bytes[tagsAt + i] = tags[i] as number
@@ -495,8 +498,15 @@ class Seen {
 
   #addToMany(object: object, many: Map<object, number>): number {
     const number = many.get(object)
-    if (number === undefined) many.set(object, many.size)
-    else this.isRepeated = true
+    if (number !== undefined) this.isRepeated = true
+    else
+      try {
+        many.set(object, many.size)
+      } catch {
+        throw new RangeError(
+          `value has more objects and arrays than a Map can list; legal: at most ${many.size}; send it in parts, or its numbers in typed arrays`,
+        )
+      }
     return number ?? -1
   }
 }

@@ -153,6 +153,12 @@ describe('a state as a file', () => {
     )
   })
 
+  it('names the limit of objects @more', function () {
+    this.timeout(180_000)
+    const objects = Array.from({ length: 2 ** 24 }, () => [])
+    expect(() => store({ objects })).to.throw(RangeError, /^state has more objects .*; legal: at most 16777216,/)
+  })
+
   // Later versions of Node have no such limit.
   if (constants.MAX_LENGTH <= 2 ** 32)
     it('names the limit of Node 20', async () => {

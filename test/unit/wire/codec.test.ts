@@ -4,6 +4,7 @@ import { constants } from 'node:buffer'
 import { inspect, isDeepStrictEqual, types } from 'node:util'
 import { runInNewContext } from 'node:vm'
 import { isMpiError, MpiError } from '../../../src/errors.ts'
+import { SendBuffer } from '../../../src/p2p/outgoing.ts'
 import { Codec } from '../../../src/wire/codec.ts'
 import { TYPED_ARRAYS } from '../../../src/wire/types.ts'
 import { flatten } from '../../../src/wire/graph.ts'
@@ -45,6 +46,26 @@ describe('an array of more than 4 GiB', () => {
     const encode = (): number => codec.encode(long, 0).bytes
     if (long.byteLength <= constants.MAX_LENGTH) expect(encode()).to.equal(2 ** 32 + 8)
     else expect(encode).to.throw(RangeError, /^value has 4294967304 bytes; legal: at most 4294967296 bytes/)
+  })
+
+  if (long.byteLength > constants.MAX_LENGTH)
+    it('is refused in the same words as two halves, wherever they would be joined', () => {
+      const [first, second] = [long.subarray(0, 2 ** 28), long.subarray(2 ** 28)]
+      const joins = [
+        () => codec.encode([first, second]),
+        () => codec.prepareForMany([first, second]),
+        () => new SendBuffer(0).copy(first, [second]),
+      ]
+      for (const join of joins)
+        expect(join).to.throw(RangeError, /^value has 429496\d{4} bytes; legal: at most 4294967296 bytes/)
+    })
+})
+
+describe('a value of more objects than a Map can list', () => {
+  it('is refused with that limit @more', function () {
+    this.timeout(180_000)
+    const objects = Array.from({ length: 2 ** 24 }, () => [])
+    expect(() => codec.encode(objects)).to.throw(RangeError, /^value has more objects .*; legal: at most 16777216;/)
   })
 })
 
