@@ -1,6 +1,6 @@
 /** The calls of a session: which one runs, and what came of it on each rank. Uses no processes and no sockets. */
 import { MpiError } from '../errors.ts'
-import { reviveThrown, reviveUncaught, type Thrown } from '../tasks/thrown.ts'
+import { describeThrown, reviveThrown, reviveUncaught, type Thrown } from '../tasks/thrown.ts'
 import { packItem, unpackItem, type Item } from '../tasks/values.ts'
 import { placeOfRun, textOf, type FunctionText } from './text.ts'
 
@@ -96,7 +96,7 @@ export class SessionCalls {
         return true
       case 'done':
         Object.assign(rank, { done: answer, place: undefined })
-        this.#done(number, unpackItem(request.reply) as Outcome)
+        this.#done(number, readOutcome(number, request.reply))
         return true
       case 'watch':
         rank.watch = { answer, call: request.call }
@@ -179,6 +179,15 @@ export class SessionCalls {
     const doing = busy.map(([number, rank]) => `rank ${number} ${rank.place ?? 'computes'}`).join('; ')
     const text = `${place} has failed, but not ended on all ranks: ${doing}; next: wait for that, or close() the session`
     return new MpiError('ERR_BUSY', text, busy[0] && { rank: busy[0][0] })
+  }
+}
+
+/** If the program has no memory for a result, only that call fails. */
+function readOutcome(rank: number, reply: Item): Outcome {
+  try {
+    return unpackItem(reply) as Outcome
+  } catch (error) {
+    return { thrown: describeThrown(error, rank, `the result of rank ${rank}`), isConsequence: false }
   }
 }
 
