@@ -116,6 +116,7 @@ type Mailbox = (typeof MAILBOXES)[Side]
 
 /** Gets at most `SLICE` bytes. The next message may overwrite a buffer of up to `LARGE` bytes. */
 export type WriteBytes = (bytes: Buffer, length: number) => void
+/** `value` is valid during the call. It throws if there is no memory for the value, or if the bytes are none. Then close the connection. */
 type OnMessage = (kind: number, id: number, number: number, value: () => unknown) => void
 
 export class PoolConnection {
@@ -138,6 +139,7 @@ export class PoolConnection {
   #wasQuick = false
   /** The number of the latest `expect` that has begun to poll. */
   #polling = 0
+  #isClosed = false
 
   constructor(side: Side, write: WriteBytes, onMessage: OnMessage) {
     this.#inbox = MAILBOXES[side]
@@ -261,7 +263,7 @@ export class PoolConnection {
   /** Passes the whole messages on, and keeps the rest. */
   #read(bytes: Buffer, at: number, end: number): void {
     this.#wasQuick = performance.now() < this.#deadline
-    while (at < end) {
+    while (at < end && !this.#isClosed) {
       const size = this.#headLength === 0 && end - at >= HEAD_BYTES ? bytes.readDoubleLE(at + SIZE_AT) : Infinity
       if (at + HEAD_BYTES + size > end) {
         at = this.#keep(bytes, at, end)
@@ -269,7 +271,7 @@ export class PoolConnection {
       }
       const type = bytes.readDoubleLE(at + TYPE_AT)
       const body = { bytes, offset: at + HEAD_BYTES, owned: false, memory: undefined }
-      this.#passOn(bytes, at, type < 0 ? undefined : codec.unpack(type, body, size))
+      this.#passOn(bytes, at, () => (type < 0 ? this.#load(-type) : codec.unpack(type, body, size)))
       at += HEAD_BYTES + size
     }
   }
@@ -281,25 +283,33 @@ export class PoolConnection {
     this.#headLength += copied
     if (this.#headLength < HEAD_BYTES) return end
     const type = head.readDoubleLE(TYPE_AT)
-    const incoming = (this.#incoming ??= new IncomingValue(type, head.readDoubleLE(SIZE_AT)))
-    const next = Math.min(end, at + copied + incoming.missing)
-    incoming.add(bytes.subarray(at + copied, next))
-    if (incoming.missing > 0) return end
+    let next = end
+    let value: () => unknown
+    try {
+      const incoming = (this.#incoming ??= new IncomingValue(type, head.readDoubleLE(SIZE_AT)))
+      next = Math.min(end, at + copied + incoming.missing)
+      incoming.add(bytes.subarray(at + copied, next))
+      if (incoming.missing > 0) return end
+      value = () => (type < 0 ? this.#load(-type) : incoming.decode())
+    } catch (error) {
+      value = () => {
+        throw error
+      }
+    }
     this.#headLength = 0
     this.#incoming = undefined
-    this.#passOn(head, 0, type < 0 ? undefined : incoming.decode())
+    this.#passOn(head, 0, value)
     return next
   }
 
-  /** @param value undefined if it is in a room */
-  #passOn(head: Buffer, at: number, value: unknown): void {
-    const type = head.readDoubleLE(at + TYPE_AT)
+  #passOn(head: Buffer, at: number, value: () => unknown): void {
     this.#received++
-    const valueOf = (): unknown => (type < 0 ? this.#load(-type) : value)
-    this.#onMessage(head.readDoubleLE(at), head.readDoubleLE(at + 8), head.readDoubleLE(at + 16), valueOf)
+    this.#onMessage(head.readDoubleLE(at), head.readDoubleLE(at + 8), head.readDoubleLE(at + 16), value)
   }
 
+  /** No further message is passed on. */
   close(): void {
+    this.#isClosed = true
     this.#file?.close()
     this.#file = undefined
   }

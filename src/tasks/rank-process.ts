@@ -86,7 +86,7 @@ export class RankProcess implements Worker {
     this.connection = new PoolConnection(
       'pool',
       (bytes, length) => this.#write(bytes, length),
-      (kind, id, number, value) => this.#hear(kind, id, number, value()),
+      (kind, id, number, value) => this.#hear(kind, id, number, value),
     )
     this.#pool = pool
     this.#kill = kill
@@ -200,8 +200,23 @@ export class RankProcess implements Worker {
     }
   }
 
-  #hear(kind: number, id: number, number: number, value: unknown): void {
+  /** The rest of its stream means nothing, and the dealer cannot know which of its tasks still run. */
+  #endUnreadable(error: unknown): void {
+    const how = `sent what the pool could not read (${error instanceof Error ? error.message : String(error)})`
+    this.#pool.dealer.died(this, how)
+    this.connection.close()
+    this.warn(`${how}, so the pool ends it`)
+    this.end()
+  }
+
+  #hear(kind: number, id: number, number: number, read: () => unknown): void {
     const { dealer, file } = this.#pool
+    let value: unknown
+    try {
+      value = read()
+    } catch (error) {
+      return this.#endUnreadable(error)
+    }
     if (this.places > 1) this.#heardAt = performance.now()
     this.hasReplied ||= kind <= Topic.reply
     switch (kind) {

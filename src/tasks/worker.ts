@@ -4,14 +4,14 @@ import { createRequire } from 'node:module'
 import { connect } from 'node:net'
 import { fileURLToPath } from 'node:url'
 import { session } from '../bootstrap/world.ts'
-import { readOr } from '../errors.ts'
+import { readOr, tryWrite } from '../errors.ts'
 import { nextTurn } from '../globals.ts'
 import { allowFailure, MpiError, version, world } from '../index.ts'
 import { LARGE, type Enclosure } from '../protocol/control.ts'
 import { loadNative } from '../transport/native.ts'
 import { closeFile, createFile } from '../transport/shared-memory/memory-file.ts'
 import { preloadMessagePack } from '../wire/codec.ts'
-import { keepPlace, returnPermits, takeCall } from './call-queue.ts'
+import { keepPlace, returnPermits, takeCall, type TakenCall } from './call-queue.ts'
 import { Topic, PoolConnection, socketPath, writeTo } from './pool-connection.ts'
 import type { Exchange, PoolRequest, WriteBytes } from './pool-connection.ts'
 import { shareWithPool } from './pool-state.ts'
@@ -20,6 +20,7 @@ import { RoomFile } from './rooms.ts'
 import { expectSettling, perform, type Client, type Tasks } from './server.ts'
 import type { RankSettings } from './start-pool.ts'
 import { describeThrown, onUncaught } from './thrown.ts'
+import { packItem, type Item } from './values.ts'
 import type { Piece, Readiness, Reply } from './work.ts'
 
 const settings = JSON.parse(process.env['ZMPI_POOL'] ?? '') as RankSettings
@@ -41,7 +42,8 @@ delete process.env['ZMPI_REPLACES']
 // If this rank fails, the others go on.
 allowFailure()
 preloadMessagePack()
-onUncaught(rank, (reply) => session.tell({ kind: 'uncaught', reply } satisfies PoolRequest))
+const tellCause = (reply: Item): void => session.tell({ kind: 'uncaught', reply } satisfies PoolRequest)
+onUncaught(rank, tellCause)
 
 const native = loadNative()
 /** Milliseconds for which this rank polls for its next call, if calls follow each other closely. */
@@ -125,6 +127,19 @@ function goOn(): void {
   hasReturned = false
 }
 
+const nextCall = (): TakenCall | undefined => takeCall(queue as RoomFile, rank)
+
+/** A call that this rank cannot read would never end. So the rank ends, even if the module listens for uncaught errors. */
+function readOrExit<T>(read: () => T): T {
+  try {
+    return read()
+  } catch (error) {
+    tryWrite(process.stderr, `zmpi: rank ${rank} cannot read what the pool has sent: ${(error as Error).message}\n`)
+    tellCause(packItem(describeThrown(error, rank, `rank ${rank}`)))
+    process.exit(1)
+  }
+}
+
 /** Begins calls from the queue. */
 function takeCalls(permits: number): void {
   while (permits > 0) {
@@ -132,7 +147,7 @@ function takeCalls(permits: number): void {
       returnPermits(queue as RoomFile, rank, permits)
       break
     }
-    const call = takeCall(queue as RoomFile, rank)
+    const call = readOrExit(nextCall)
     if (call !== undefined) {
       permits--
       void run(call.id, call.task, true, { items: [call.values] }, true)
@@ -160,10 +175,10 @@ function onMessage(kind: number, id: number, number: number, value: () => unknow
     // Exit listeners run, and Node writes coverage and profiles. SIGTERM comes if this process computes.
     process.on('SIGTERM', () => {})
     process.exit()
-  } else if (connection.begin(id)) onPiece(kind === Topic.call, id, number, value())
+  } else if (connection.begin(id)) onPiece(kind === Topic.call, id, number, readOrExit(value))
   else {
     // Reading the value frees its room.
-    value()
+    readOrExit(value)
     connection.send(Topic.reacts)
   }
 }

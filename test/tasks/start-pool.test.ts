@@ -226,6 +226,13 @@ describe('a pool that a program starts', function () {
     expect(stderr).to.match(/^zmpi: rank 0 was killed by SIGKILL; .* when memory runs out: .*memoryPerRank/m)
   })
 
+  for (const where of ['here', 'elsewhere'])
+    for (const what of ['a result', 'an argument', 'a result of a session'])
+      it(`loses only the call if there is no memory for ${what}, with ranks ${where} @more`, async () => {
+        const { stdout, stderr } = await inShell('exec timeout 100 "$@"', 'no-memory.js', `${what},${where}`)
+        expect(stdout, stderr).to.equal('done\n')
+      })
+
   it('names the cure if a signal for the program also ends its ranks @more', async () => {
     const { stderr } = await inShell('"$@"', 'serving.js', 'names the cure')
     expect(stderr).to.match(/^zmpi: rank \d was killed by SIGTERM while the pool finished its calls; .*KillMode=mixed/m)

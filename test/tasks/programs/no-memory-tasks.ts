@@ -1,0 +1,15 @@
+import { execFileSync } from 'node:child_process'
+import { readFileSync } from 'node:fs'
+
+export const LARGE_BYTES = 600 * 2 ** 20
+
+/** From now on, the system gives this process only so many further bytes. */
+export function limitMemory(bytes: number): void {
+  const used = 1024 * Number(/^VmSize:\s+(\d+)/m.exec(readFileSync('/proc/self/status', 'latin1'))?.[1])
+  execFileSync('prlimit', [`--pid=${process.pid}`, `--as=${bytes === Infinity ? 'unlimited' : used + bytes}:`])
+}
+
+/** As many servers do. */
+export const catchAll = (): void => void process.on('uncaughtException', () => {})
+export const make = (): Uint8Array => new Uint8Array(LARGE_BYTES)
+export const lengthOf = (array: Uint8Array): number => array.length

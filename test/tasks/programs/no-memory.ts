@@ -1,0 +1,37 @@
+// The system refuses the memory for one value: to this program for a result, or to a rank for an argument.
+import { deepEqual, equal, match, rejects } from 'node:assert/strict'
+import { startPool } from 'zmpi/pool'
+import { startSession } from 'zmpi/session'
+import { LARGE_BYTES, limitMemory, make } from './no-memory-tasks.ts'
+
+const [what, where] = (process.argv[2] ?? '').split(',')
+const settings = { ranks: 1, ...(where === 'elsewhere' && { hosts: 'other', launcher: 'local' as const }) }
+const NO_MEMORY = /no memory for a message of \d+ bytes/
+
+if (what === 'a result of a session') {
+  const session = await startSession(settings)
+  // The bytes arrive in pieces, and the value needs as many again.
+  limitMemory(1.6 * LARGE_BYTES)
+  await rejects(
+    session.run((_tools, bytes) => new Uint8Array(bytes), LARGE_BYTES),
+    NO_MEMORY,
+  )
+  deepEqual(await session.run(() => 1), [1])
+} else {
+  const url = new URL('no-memory-tasks.js', import.meta.url)
+  const { tasks } = await startPool<typeof import('./no-memory-tasks.ts')>(url, settings)
+  if (what === 'a result') {
+    limitMemory(0.8 * LARGE_BYTES)
+    await rejects(tasks.make(), { code: 'ERR_RANK_FAILED', message: NO_MEMORY })
+    // The next rank inherits the limit.
+    limitMemory(Infinity)
+  } else {
+    await Promise.all([tasks.catchAll(), tasks.limitMemory(0.8 * LARGE_BYTES)])
+    await rejects(tasks.lengthOf(make()), (error: NodeJS.ErrnoException) => {
+      match(String(error.cause), NO_MEMORY)
+      return error.code === 'ERR_RANK_FAILED'
+    })
+  }
+  equal(await tasks.lengthOf(new Uint8Array(3)), 3)
+}
+process.stdout.write('done\n')
