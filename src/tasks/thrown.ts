@@ -82,9 +82,10 @@ export function onUncaught(rank: number, tell: (item: Item) => void): void {
   })
 }
 
-/** Resolves with the facts for the error that tells of the rank's end. */
-export async function reviveUncaught(item: Item): Promise<{ readonly cause: unknown }> {
-  return { cause: await reviveThrown(unpackItem(item) as Thrown) }
+/** Resolves with the facts for the error that tells of the rank's end. There are none if this process has no memory for them. */
+export async function reviveUncaught(item: Item): Promise<{ readonly cause?: unknown }> {
+  const thrown = readOr(undefined, () => unpackItem(item) as Thrown)
+  return thrown === undefined ? {} : { cause: await reviveThrown(thrown) }
 }
 
 /** The classes of an error, and the values of their getters that a message carries. */

@@ -41,7 +41,7 @@ export interface Death {
   /** False if it had not begun the work that was sent last. @default true */
   readonly hasBegun?: boolean
   /** An error that nobody had caught has ended it. */
-  readonly uncaught?: Promise<{ readonly cause: unknown }> | undefined
+  readonly uncaught?: Promise<{ readonly cause?: unknown }> | undefined
 }
 
 export interface Worker {

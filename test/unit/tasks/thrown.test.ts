@@ -1,13 +1,21 @@
 import { inspect } from 'node:util'
 import { runInNewContext } from 'node:vm'
 import { expect } from 'chai'
-import { describeThrown, reviveThrown } from '../../../src/tasks/thrown.ts'
-import { codec } from '../../../src/tasks/values.ts'
+import { describeThrown, reviveThrown, reviveUncaught } from '../../../src/tasks/thrown.ts'
+import { codec, packItem } from '../../../src/tasks/values.ts'
 
 /** An error as it arrives at another rank. */
 function arrived<T>(error: T, near: readonly unknown[] = []): Promise<T> {
   return reviveThrown(codec.copy(describeThrown(error, 1, 'a test')), near) as Promise<T>
 }
+
+describe('the error that has ended a rank', () => {
+  it('is the cause, unless it cannot be read', async () => {
+    const item = packItem(describeThrown(new Error('mine'), 1, 'a test'))
+    expect((await reviveUncaught(item)).cause).to.include({ message: 'mine' })
+    expect(await reviveUncaught({ ...item, pieces: [Uint8Array.of(0)] })).to.deep.equal({})
+  })
+})
 
 describe('what a task throws', () => {
   it('loses only functions, however deep they are', async () => {
