@@ -144,12 +144,22 @@ export class CallQueue {
     if (call !== undefined && this.#takeBack(call)) this.#discard(call)
   }
 
-  /** Takes the next call back with its arguments, for a rank that cannot take it itself. Undefined: another rank was quicker. */
-  shift(): Work | undefined {
+  /**
+   * Takes the next call back with its arguments, for a rank that cannot take it itself. Undefined: another rank was quicker.
+   * @param onUnreadable gets the call instead if there is no memory for its arguments
+   */
+  shift(onUnreadable: (work: Work, error: unknown) => void): Work | undefined {
     const call = this.#first()
     if (call === undefined || !this.#takeBack(call)) return undefined
     this.round = Math.max(this.round, call.round)
-    call.work.items = [argumentsOf(this.#rooms, call.slot, call.room)]
+    try {
+      call.work.items = [argumentsOf(this.#rooms, call.slot, call.room)]
+    } catch (error) {
+      // A `sweep` must not find the slot any more.
+      this.#discard(call)
+      onUnreadable(call.work, error)
+      return undefined
+    }
     this.#discard(call)
     return call.work
   }

@@ -273,7 +273,7 @@ export class Dealer {
     } else if (takers === undefined) return false
     else if (worker.taker !== undefined) takers.permitShare(state)
     else {
-      const call = takers.shift()
+      const call = takers.shift((unread, error) => this.#fail(unread, error))
       if (call !== undefined) this.#start(state, call)
     }
     this.#workers.delete(worker)

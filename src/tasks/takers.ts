@@ -63,9 +63,9 @@ export class Takers {
     this.sweep()
   }
 
-  /** The next call, for a worker that is no taker. Undefined: a taker was quicker. */
-  shift(): Work | undefined {
-    const call = this.queue.shift()
+  /** The next call, for a worker that is no taker. See `CallQueue.shift`. */
+  shift(onUnreadable: (work: Work, error: unknown) => void): Work | undefined {
+    const call = this.queue.shift(onUnreadable)
     this.sweep()
     return call
   }

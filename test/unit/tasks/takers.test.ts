@@ -214,6 +214,19 @@ describe('the dealer of a pool, with workers that take calls from a queue', () =
     expect(new FakeWorker(dealer, 'on another host').oldest?.items).to.deep.equal([[{ n: 2 }]])
   })
 
+  it('fails only that call if it has no memory to read it for such a worker', async () => {
+    const { task } = tasksOf(dealer)
+    const refusal = new RangeError('no memory')
+    mock.method(rooms, 'load', () => {
+      throw refusal
+    })
+    const large = task(new Uint8Array(100_000)).catch((error: unknown) => error)
+    void task(2)
+    expect(new FakeWorker(dealer, 'on another host').oldest?.items).to.deep.equal([[2]])
+    expect(await large).to.equal(refusal)
+    expect([rooms.values.size, dealer.state.failed]).to.deep.equal([0, 1])
+  })
+
   it('lets a worker that is to be replaced take no further call', async () => {
     const { task } = tasksOf(dealer)
     const worker = taker(0, 2)
