@@ -14,6 +14,7 @@ import { workerRefusal, type Membership } from './membership.ts'
 const PROXY = fileURLToPath(new URL('../launcher/proxy-main.js', import.meta.url))
 /** Descriptor at which the proxy finds the launcher's key-value store. */
 const PMI_FD = 4
+const NO_PROXY = 'its proxy cannot be started; raise the limits of processes and descriptors (ulimit -u, ulimit -n)'
 
 /** Makes this process a member of its job. In a worker thread, it has a proxy already, and only its main thread communicates. */
 export function joinOthers(engine: Engine): Membership {
@@ -44,8 +45,9 @@ export class DirectMembership implements Membership {
       env: { ...process.env, NODE_OPTIONS: undefined, ...(handed === undefined ? {} : { PMI_FD: String(PMI_FD) }) },
       stdio: ['ignore', 'ignore', 'inherit', 'pipe', handed ?? 'ignore'],
     })
-    // If it cannot be started, the control channel ends.
+    // The cause comes too late for this constructor.
     proxy.on('error', () => {})
+    if (proxy.pid === undefined) throw this.#refusal({ type: 'refused', reason: NO_PROXY })
     proxy.unref()
     this.#control = new ControlClient(proxy.stdio[3] as Socket)
     // Under `mpiexec -pmi-port` only the launcher knows who this is.

@@ -4,7 +4,7 @@ import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node
 import { createServer, type AddressInfo } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { asRanks, program } from './launched.ts'
+import { asRanks, program, together } from './launched.ts'
 
 const SECRET = { ZMPI_SECRET: 'correct horse battery staple' }
 const RING = [program('ring.mjs', 'rig')]
@@ -45,6 +45,12 @@ describe('ranks that know each other by variables @more', function () {
       }),
     ],
   ]
+  it('name the limits if one cannot start its proxy', async () => {
+    const words = ['prlimit', '--nofile=100', process.execPath, program('few-descriptors.cjs')]
+    const [ended] = await together([words], [{ ...torchrun(1), ...SECRET }])
+    expect(ended?.stderr).to.match(/as rank 1 of 3, it cannot join the others: its proxy cannot be started.*ulimit -n/)
+  })
+
   for (const [what, variables] of kinds)
     it(`join: ${what}`, async () => {
       const ended = await asRanks(3, RING, variables)
