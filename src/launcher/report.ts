@@ -225,6 +225,7 @@ function afterBreak(reason: string, speaker: Speaker | undefined): string {
   // Such a reason names its remedy.
   if (/\(ulimit -n\)|npm rebuild/.test(reason)) return ''
   if (NO_DESCRIPTOR.test(reason)) return FREE_DESCRIPTORS
+  if (reason.includes('no memory for a message')) return 'give this rank more memory (ulimit -v), or send less at once'
   if (reason.endsWith('cleans temporary files')) return 'set TMPDIR to a directory that no such program cleans'
   const option = speaker === 'zmpi' ? 'ZMPI_INTERFACE' : '--interface'
   return /^connection to rank \d+ on /.test(reason)

@@ -127,6 +127,11 @@ describe('what a rank gets', () => {
       expect(stderr).to.include('next: set TMPDIR').and.not.include('can never come')
     })
 
+  it('is a report that names its memory, if the system refuses it that for a message @more', async () => {
+    const { stderr } = await zmpirun(['-n', '2', program('no-memory.mjs')])
+    expect(stderr).to.match(/^zmpirun: rank 1 .*no memory for a message[^]*next: give this rank more memory/m)
+  })
+
   it("is that directory also beside another program's file that is named after the job of Slurm @more", async () => {
     const place = mkdtempSync(join(tmpdir(), 'z'))
     mkdirSync(join(place, 'logs'))
