@@ -5,6 +5,7 @@ import type { Keys, Protection } from '../../transport/zeromq/keys.ts'
 import { Hub, Spoke, type Frames } from '../../transport/zeromq/sockets.ts'
 import { hostOf, portOf } from './addresses.ts'
 import { Framing, Heartbeat, HeartbeatEcho, Lease, decode } from '../../protocol/agents.ts'
+import { slicesOf, takeFirst } from '../../protocol/control.ts'
 import type { AgentStart, Order, Received, Report, StreamMessage } from '../../protocol/agents.ts'
 
 /** The longest string of V8, and so the longest document. */
@@ -177,6 +178,8 @@ export class LauncherConnection {
 
 /** Bytes of a stream that wait while a piece is under way. They are the next piece. */
 const WINDOW = 256 * 1024
+/** A longer chunk, such as the whole `input` of a job, goes in several pieces. On a slow network, it would look like silence. */
+const LONGEST_PIECE = 4 * WINDOW
 
 /** Streams of ranks. Bytes that go into one half, here or at the other end of a connection, come out of the other. */
 export class SplitStreams {
@@ -194,9 +197,13 @@ export class SplitStreams {
     const half = new Writable({
       highWaterMark: WINDOW,
       writev: (chunks, done) => {
-        taken = done
-        const pieces = chunks.map(({ chunk }) => chunk as Buffer)
-        this.#send({ type: 'piece', rank, stream }, Buffer.concat(pieces))
+        const bytes = chunks.map(({ chunk }) => chunk as Buffer)
+        const rest = slicesOf(bytes, LONGEST_PIECE)
+        taken = () => {
+          if (rest.length === 0) done()
+          else this.#send({ type: 'piece', rank, stream }, Buffer.concat(takeFirst(rest, LONGEST_PIECE)))
+        }
+        taken()
       },
       final: (done) => {
         this.#send({ type: 'closed', rank, stream })

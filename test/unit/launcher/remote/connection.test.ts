@@ -1,3 +1,4 @@
+import { randomBytes } from 'node:crypto'
 import { expect } from 'chai'
 import { AgentConnections, LauncherConnection, SplitStreams } from '../../../../src/launcher/remote/connection.ts'
 import { createKeys } from '../../../../src/transport/zeromq/sockets.ts'
@@ -70,6 +71,15 @@ describe('a stream whose halves are apart', () => {
     for (const line of lines) source.write(line)
     source.end()
     expect(Buffer.concat(await sink.toArray()).toString() === lines.join('')).to.equal(true)
+  })
+
+  it('brings a long chunk in pieces, because a connection refuses long messages and is silent during them', async () => {
+    const { here, there, pieces } = connected()
+    const sink = there.readable(0, 'stdin')
+    const input = randomBytes(4 * 2 ** 20 + 1)
+    here.writable(0, 'stdin').end(input)
+    expect(Buffer.concat(await sink.toArray()).equals(input)).to.equal(true)
+    expect(pieces()).to.equal(5)
   })
 
   it('waits for its reader', async () => {
