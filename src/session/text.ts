@@ -66,20 +66,26 @@ const lineOf = remembering((text = '', file = '', line) => {
   return near > 0 ? call - 1 + near : find(dense.slice(0, 20), 0) || call
 })
 
-/** Compilers wrap functions in calls of `__name`, which keep their names. */
-const keepName = (work: AnyFunction, value: string): AnyFunction =>
-  Object.defineProperty(work, 'name', { value, configurable: true })
+/** Compilers put calls of these into functions. */
+const HELPERS = {
+  /** Of esbuild and tsx. */
+  __name: (work: AnyFunction, value: string): AnyFunction =>
+    Object.defineProperty(work, 'name', { value, configurable: true }),
+  /** Of tsc, for `import(path)` under `rewriteRelativeImportExtensions`. */
+  __rewriteRelativeImportExtension: (path: unknown): unknown =>
+    typeof path === 'string' ? path.replace(/^(\.\.?\/.*\.[cm]?)ts$/, '$1js') : path,
+}
 
 /** Makes the function in this process. It sees globals, and no name from outside of it. */
 export const makeFunction = ({ text, file, line }: FunctionText): AnyFunction =>
-  scriptOf(text, file, String(line))(keepName)
+  scriptOf(text, file, String(line))(HELPERS)
 
 const scriptOf = remembering((text = '', file = '', line) => {
   const make = (expression: string) => {
     // A relative path of `import()` starts from the working directory if the script has no name of its own.
-    const source = `'use strict';(__name)=>${'\n'.repeat(Number(line) - 1)}(${expression}\n)\n//# sourceURL=${file}`
+    const source = `'use strict';({${Object.keys(HELPERS).join()}})=>${'\n'.repeat(Number(line) - 1)}(${expression}\n)\n//# sourceURL=${file}`
     const script = new Script(source, { importModuleDynamically: constants.USE_MAIN_CONTEXT_DEFAULT_LOADER })
-    return script.runInThisContext() as (name: typeof keepName) => AnyFunction
+    return script.runInThisContext() as (helpers: typeof HELPERS) => AnyFunction
   }
   try {
     return make(text)
@@ -107,14 +113,16 @@ export function explainName(error: unknown, { file }: FunctionText, tools: objec
   if (!(error instanceof ReferenceError) || !String(error.stack).split('\n')[1]?.includes(file)) return error
   const [message, name = ''] = /^([\w$]+) is not defined$/.exec(error.message) ?? []
   if (message === undefined) return error
-  const advice = Object.hasOwn(tools, name)
-    ? `take it from the first argument, ({ ${name} }) => …, or pass it as a value`
-    : name === 'require'
-      ? 'load a module by await import(…)'
-      : isBuiltin(name)
-        ? `write await import('node:${name}'), or pass it as a value`
-        : 'pass it as a value: run((tools, ' + name + ') => …, ' + name + ')'
-  error.message = `${message}: the ranks have only the text of the function; ${advice}`
+  error.message = `${message}: the ranks have only the text of the function; ${adviceOn(name, tools)}`
   error.stack = String(error.stack).replace(message, error.message)
   return error
+}
+
+function adviceOn(name: string, tools: object): string {
+  if (Object.hasOwn(tools, name)) return `take it from the first argument, ({ ${name} }) => …, or pass it as a value`
+  if (name === 'require') return 'load a module by await import(…)'
+  if (isBuiltin(name)) return `write await import('node:${name}'), or pass it as a value`
+  if (/^__(?!(dir|file)name$)/.test(name))
+    return 'if a compiler has added this name, let it leave await, import() and all other syntax of the function as it is'
+  return `pass it as a value: run((tools, ${name}) => …, ${name})`
 }

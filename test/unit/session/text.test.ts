@@ -41,6 +41,12 @@ describe('functions as text', () => {
     expect(work()).to.equal('inner')
   })
 
+  it('takes what tsc adds to an import of a computed path', () => {
+    const text = `(...paths) => paths.map((path) => __rewriteRelativeImportExtension(path))`
+    const work = makeFunction({ text, file: 'cell.mjs', line: 1 })
+    expect(work('./a.ts', '../b.mts', '/c.ts', 'node:fs')).to.deep.equal(['./a.js', '../b.mjs', '/c.ts', 'node:fs'])
+  })
+
   it('keeps the file and the lines, for stacks', () => {
     const directory = mkdtempSync(join(tmpdir(), 'zmpi-'))
     const file = join(directory, 'cell.mts')
@@ -81,6 +87,8 @@ describe('functions as text', () => {
     expect(explained('() => outside + 1')).to.match(/^ReferenceError: outside is not defined: .*; pass it as a value/)
     expect(explained('() => { outside = 1 }')).to.match(/pass it as a value/)
     expect(explained('() => Op')).to.match(/take it from the first argument, \(\{ Op \}\) => …, or pass it as a value/)
+    expect(explained('() => __awaiter()')).to.match(/if a compiler has added this name/)
+    expect(explained('() => __dirname')).to.match(/pass it as a value/)
     expect(explained('() => fs')).to.match(/await import\('node:fs'\), or pass it as a value/)
   })
 })
