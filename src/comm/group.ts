@@ -144,7 +144,10 @@ export class ContextIds {
 
   /** A number that no process has ever chosen, nor will. */
   choose(): number {
-    if (this.#next + 1 >= LIMIT) throw new RangeError('all context numbers that this process may choose are used')
+    if (this.#next + 1 >= LIMIT)
+      throw new RangeError(
+        `all ${Math.floor(LIMIT / this.#step)} context numbers that this rank may choose for communicators are used; next: keep communicators instead of making new ones, or start a new job or session`,
+      )
     const own = this.#next
     this.#next += this.#step
     return own

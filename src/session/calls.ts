@@ -5,8 +5,13 @@ import { packItem, unpackItem, type Item } from '../tasks/values.ts'
 import { placeOfRun, textOf, type FunctionText } from './text.ts'
 
 export type RankRequest =
-  /** Answered with the next call. `path`: a file for large values. `context`: a number for the communicator of that call. */
-  | { readonly type: 'next'; readonly size: number; readonly path: string | undefined; readonly context: number }
+  /** Answered with the next call. `path`: a file for large values. `context`: from one rank, the number of the call's communicator. */
+  | {
+      readonly type: 'next'
+      readonly size: number
+      readonly path: string | undefined
+      readonly context: number | undefined
+    }
   /** The function has ended. Answered when no rank waits for this one any more: all have ended it, or one has thrown. */
   | { readonly type: 'done'; readonly reply: Item }
   /** Answered with the number of the next call that fails on a rank, later than this one. */
@@ -61,7 +66,7 @@ export class SessionCalls {
   #current: SessionCall | undefined
   /** The number of the current call, or of the one before. */
   #number = 0
-  /** The communicator of the next call. The first rank chooses its number. */
+  /** The communicator of the next call. One of the ranks chooses its number. */
   #context = 0
   #size = Infinity
   /** Set when the current call has failed on a rank. */
@@ -91,7 +96,7 @@ export class SessionCalls {
       case 'next':
         rank.next = { answer, path: request.path }
         this.#size = request.size
-        if (number === 0) this.#context = request.context
+        this.#context = request.context ?? this.#context
         this.#begin()
         return true
       case 'done':

@@ -101,7 +101,9 @@ await prepareCompiler()
 const path = createFile()?.offer.path
 void watchOthers()
 for (;;) {
-  const next = (await ask({ type: 'next', size, path, context: session.contexts.choose() })) as NextCall
+  // A rank has only its share of the numbers for communicators, so the ranks take turns.
+  const context = ended % size === rank ? session.contexts.choose() : undefined
+  const next = (await ask({ type: 'next', size, path, context })) as NextCall
   const body = unpackItem(next) as CallBody
   world = worldOf(next.context)
   begun = next.call

@@ -135,6 +135,18 @@ describe('a session', function () {
     }
   })
 
+  it('uses the numbers for communicators that all its ranks may choose @more', async () => {
+    ranks = await startSession(SETTINGS)
+    const module = new URL('../../src/bootstrap/world.js', import.meta.url).href
+    const takeNumber = async (_tools: unknown, url: string): Promise<number> =>
+      ((await import(url)) as typeof import('../../src/bootstrap/world.ts')).session.contexts.choose()
+    const before = await ranks.run(takeNumber, module)
+    for (let call = 1; call < 30; call++) await ranks.run(() => {})
+    const after = await ranks.run(takeNumber, module)
+    // Each rank has every third pair of numbers, and this test has taken one of them itself.
+    expect(after.map((number, rank) => (number - (before[rank] ?? 0)) / 6 - 1)).to.deep.equal([10, 10, 10])
+  })
+
   it('says that the heap of a rank was full @more', async () => {
     ranks = await startSession({ ...SETTINGS, environment: { NODE_OPTIONS: '--max-old-space-size=40' } })
     const death = await ranks

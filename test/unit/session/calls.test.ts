@@ -59,7 +59,8 @@ class FakeRank {
   }
 
   #ask(): void {
-    const context = 100 + this.#rank + 1000 * this.#asked++
+    const call = this.#asked++
+    const context = call % this.#size === this.#rank ? 100 + this.#rank + 1000 * call : undefined
     const request = { type: 'next', size: this.#size, path: undefined, context } satisfies RankRequest
     this.#calls.receive(this.#rank, request, (answer) => (this.next = answer as NextCall))
   }
@@ -80,7 +81,7 @@ describe('the calls of a session', () => {
     ranks = [0, 1, 2].map((rank) => new FakeRank(calls, rank, 3))
   })
 
-  it('run one after the other, each with a communicator that the first rank has chosen', async () => {
+  it('run one after the other, each with a communicator that one rank has chosen', async () => {
     const both = [run('first'), run('second')]
     expect(ranks.map(({ value }) => value)).to.deep.equal(['first', 'first', 'first'])
     expect(ranks.map(({ next }) => next?.context)).to.deep.equal([100, 100, 100])
@@ -93,7 +94,7 @@ describe('the calls of a session', () => {
     ranks[2]?.done()
     await asked()
     expect(ranks.map(({ value }) => value)).to.deep.equal(['second', 'second', 'second'])
-    expect(ranks.map(({ next }) => next?.context)).to.deep.equal([1100, 1100, 1100])
+    expect(ranks.map(({ next }) => next?.context)).to.deep.equal([1101, 1101, 1101])
     for (const rank of ranks) rank.done()
     expect(await Promise.all(both)).to.deep.equal([
       [0, 1, 2],
