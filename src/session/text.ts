@@ -2,7 +2,7 @@
  * Functions as text. A program sends the source text of a function to the ranks, and each compiles it. The function keeps its lines, so
  * stacks and reports name the place where it stands in the program.
  */
-import { readFileSync } from 'node:fs'
+import { existsSync, readFileSync } from 'node:fs'
 import { isBuiltin } from 'node:module'
 import { Script, constants } from 'node:vm'
 
@@ -66,6 +66,8 @@ const lineOf = remembering((text = '', file = '', line) => {
   return near > 0 ? call - 1 + near : find(dense.slice(0, 20), 0) || call
 })
 
+const IMPORT: FunctionText = { text: '(path) => import(path)', file: 'zmpi', line: 1 }
+
 /** Compilers put calls of these into functions. */
 const HELPERS = {
   /** Of esbuild and tsx. */
@@ -74,6 +76,11 @@ const HELPERS = {
   /** Of tsc, for `import(path)` under `rewriteRelativeImportExtensions`. */
   __rewriteRelativeImportExtension: (path: unknown): unknown =>
     typeof path === 'string' ? path.replace(/^(\.\.?\/.*\.[cm]?)ts$/, '$1js') : path,
+  /** Of vitest, for every `import()`. It writes the path of a file from its root, which is the working directory, or behind `/@fs`. */
+  __vite_ssr_dynamic_import__: (given: unknown): unknown => {
+    const path = String(given).replace(/^\/@fs\//, '/')
+    return makeFunction(IMPORT)(path.startsWith('/') && existsSync(`.${path}`) ? `.${path}` : path)
+  },
 }
 
 /** Makes the function in this process. It sees globals, and no name from outside of it. */
@@ -103,7 +110,7 @@ const scriptOf = remembering((text = '', file = '', line) => {
 export async function prepareCompiler(): Promise<void> {
   const listeners = process.rawListeners('warning') as ((warning: Error) => void)[]
   process.removeAllListeners('warning')
-  await makeFunction({ text: "() => import('node:path')", file: 'zmpi', line: 1 })()
+  await makeFunction(IMPORT)('node:path')
   await new Promise((resolve) => setImmediate(resolve))
   for (const listener of listeners) process.on('warning', listener)
 }
@@ -122,6 +129,7 @@ function adviceOn(name: string, tools: object): string {
   if (Object.hasOwn(tools, name)) return `take it from the first argument, ({ ${name} }) => …, or pass it as a value`
   if (name === 'require') return 'load a module by await import(…)'
   if (isBuiltin(name)) return `write await import('node:${name}'), or pass it as a value`
+  if (name.startsWith('cov_')) return 'istanbul has added this name: measure coverage by V8, as c8 does'
   if (/^__(?!(dir|file)name$)/.test(name))
     return 'if a compiler has added this name, let it leave await, import() and all other syntax of the function as it is'
   return `pass it as a value: run((tools, ${name}) => …, ${name})`

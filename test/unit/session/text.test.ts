@@ -1,6 +1,7 @@
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
-import { join } from 'node:path'
+import { join, relative } from 'node:path'
+import { fileURLToPath } from 'node:url'
 import { expect } from 'chai'
 import { makeFunction, explainName, textOf, type FunctionText } from '../../../src/session/text.ts'
 
@@ -47,6 +48,14 @@ describe('functions as text', () => {
     expect(work('./a.ts', '../b.mts', '/c.ts', 'node:fs')).to.deep.equal(['./a.js', '../b.mjs', '/c.ts', 'node:fs'])
   })
 
+  it('takes what vitest makes of an import', async () => {
+    const work = makeFunction({ text: '(path) => __vite_ssr_dynamic_import__(path)', file: 'cell.mjs', line: 1 })
+    const file = fileURLToPath(new URL('../../../src/session/text.js', import.meta.url))
+    for (const path of [`/${relative('.', file)}`, `/@fs${file}`, file])
+      expect(await work(path)).to.include({ makeFunction })
+    expect(await work('node:os')).to.include({ tmpdir })
+  })
+
   it('keeps the file and the lines, for stacks', () => {
     const directory = mkdtempSync(join(tmpdir(), 'zmpi-'))
     const file = join(directory, 'cell.mts')
@@ -88,6 +97,7 @@ describe('functions as text', () => {
     expect(explained('() => { outside = 1 }')).to.match(/pass it as a value/)
     expect(explained('() => Op')).to.match(/take it from the first argument, \(\{ Op \}\) => …, or pass it as a value/)
     expect(explained('() => __awaiter()')).to.match(/if a compiler has added this name/)
+    expect(explained('() => cov_7ojb9().f[0]++')).to.match(/measure coverage by V8/)
     expect(explained('() => __dirname')).to.match(/pass it as a value/)
     expect(explained('() => fs')).to.match(/await import\('node:fs'\), or pass it as a value/)
   })
