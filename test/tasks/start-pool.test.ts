@@ -233,6 +233,12 @@ describe('a pool that a program starts', function () {
         expect(stdout, stderr).to.equal('done\n')
       })
 
+  it('gives new ranks its shared state after its host has got another name @more', async () => {
+    const preload = fileURLToPath(new URL('../../../test/tasks/programs/host-name.cjs', import.meta.url))
+    const { stdout, stderr } = start('', 'renamed-host.js', { NODE_OPTIONS: `--require ${JSON.stringify(preload)}` })
+    expect(await stdout, await stderr).to.equal('done\n')
+  })
+
   it('names the cure if a signal for the program also ends its ranks @more', async () => {
     const { stderr } = await inShell('"$@"', 'serving.js', 'names the cure')
     expect(stderr).to.match(/^zmpi: rank \d was killed by SIGTERM while the pool finished its calls; .*KillMode=mixed/m)

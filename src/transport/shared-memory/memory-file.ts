@@ -53,7 +53,15 @@ export function createFile(isBounded = false, bytes = 0): { file: number; offer:
     const content = String(ownRandom())
     fs.writeSync(file, content)
     if (bytes > 0) fs.ftruncateSync(file, bytes)
-    return { file, offer: { host: hostname(), path: pathOf(file), content } }
+    const offer = {
+      // A host may get another name, and a pool offers its files for weeks.
+      get host() {
+        return hostname()
+      },
+      path: pathOf(file),
+      content,
+    }
+    return { file, offer }
   } catch {
     return closeFile(file)
   }
