@@ -50,10 +50,13 @@ export function ownFile(from: string | undefined, path: string): URL {
 /** @throws MpiError `ERR_LAUNCH` if that file is missing, as it is when a bundler has copied zmpi into a program */
 export function refuseBundle(from: string | undefined, path: string, cause?: unknown): void {
   if (from !== undefined && existsSync(ownFile(from, path))) return
+  // This may still be a bundle: webpack keeps the URL that the caller had on the machine of the build.
+  const isGone = from !== undefined && !existsSync(new URL(from))
+  const removal = isGone ? `. If there is no bundle, ${installationOf(from)} was removed while this program ran` : ''
   throw new MpiError(
     'ERR_LAUNCH',
     `zmpi does not work inside a bundle, because it loads files such as ${path}: keep it outside ` +
-      '(esbuild --external:zmpi, in other bundlers external: ["zmpi"]) and install it where the program runs',
+      `(esbuild --external:zmpi, in other bundlers external: ["zmpi"]) and install it where the program runs${removal}`,
     cause === undefined ? {} : { cause },
   )
 }

@@ -122,6 +122,18 @@ describe('zmpi', () => {
     expect(stdout, stderr).to.equal('Set(1) { 7 }\n[ 2, 2 ]\n[ 2, 2 ]\n')
   })
 
+  it('says that it was removed while its program ran @more', () => {
+    for (const name of ['package.json', 'dist/lib'])
+      cpSync(join(ROOT, name), join(directory, name), { recursive: true })
+    const script = `import { rmSync } from 'node:fs'
+      import { world } from 'zmpi'
+      rmSync('dist', { recursive: true })
+      await world.barrier()`
+    const words = ['--input-type=module', '--eval', script]
+    const { stderr } = spawnSync(process.execPath, words, { cwd: directory, encoding: 'utf8' })
+    expect(stderr).to.match(/^MpiError: .* \S+zmpi-installations-\S+ was removed while this program ran$/m)
+  })
+
   /** Runs Node with this in `NODE_OPTIONS`. Returns what it has printed. */
   function underNode(option: string, ...words: string[]): string {
     const env = { ...process.env, NODE_OPTIONS: option }
