@@ -178,7 +178,7 @@ export class LauncherConnection {
 
 /** Bytes of a stream that wait while a piece is under way. They are the next piece. */
 const WINDOW = 256 * 1024
-/** A longer chunk, such as the whole `input` of a job, goes in several pieces. On a slow network, it would look like silence. */
+/** A longer chunk, such as the whole `input` of a job, goes in several pieces. It may exceed `LARGEST_MESSAGE`. */
 const LONGEST_PIECE = 4 * WINDOW
 
 /** Streams of ranks. Bytes that go into one half, here or at the other end of a connection, come out of the other. */

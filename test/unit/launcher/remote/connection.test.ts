@@ -73,7 +73,7 @@ describe('a stream whose halves are apart', () => {
     expect(Buffer.concat(await sink.toArray()).toString() === lines.join('')).to.equal(true)
   })
 
-  it('brings a long chunk in pieces, because a connection refuses long messages and is silent during them', async () => {
+  it('brings a long chunk in pieces, because a connection refuses long messages', async () => {
     const { here, there, pieces } = connected()
     const sink = there.readable(0, 'stdin')
     const input = randomBytes(4 * 2 ** 20 + 1)
