@@ -398,7 +398,7 @@ export class ControlChannel {
         const reason =
           code === 'EMFILE'
             ? 'the process that has started it has no free descriptor to read its value with: raise the limit (ulimit -n)'
-            : `its control channel carries junk: ${message}`
+            : `its control channel ${code === undefined ? 'carries junk' : 'cannot be read'}: ${message}`
         onMessage({ type: 'broken', reason })
       }
     })

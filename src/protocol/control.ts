@@ -245,6 +245,8 @@ function withFile(path: string, flags: string, use: (file: number) => void): voi
 }
 
 const NEWLINE = 10
+/** The errors of a file in /proc whose process ends or has ended. */
+const GONE = ['ENOENT', 'ESRCH', 'EACCES', 'EPERM']
 
 /** Cuts a stream of bytes into messages, whatever the chunks. */
 export class LineDecoder<T> {
@@ -301,7 +303,7 @@ export class LineDecoder<T> {
     try {
       taken = takePieces(path)
     } catch (error) {
-      if ((error as NodeJS.ErrnoException).code === 'EMFILE') throw error
+      if (!GONE.includes((error as NodeJS.ErrnoException).code ?? '')) throw error
       // The rank has died, and its request with it.
       return
     }

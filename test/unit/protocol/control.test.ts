@@ -119,6 +119,12 @@ describe('control channel', () => {
     expect(read).to.deep.equal([])
   })
 
+  it('does not drop a request whose file cannot be read for another reason', () => {
+    const decoder = new LineDecoder<RankMessage>(() => {})
+    const line = '{"type":"request","number":0,"content":{"values":[{"pieces":1,"path":"/"}]}}\n'
+    expect(() => decoder.push(Buffer.from(line))).to.throw('EISDIR')
+  })
+
   it('says nothing of a message whose end has not come', () => {
     const read: unknown[] = []
     const decoder = new LineDecoder<unknown>((message) => read.push(message))
