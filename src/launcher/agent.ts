@@ -44,6 +44,8 @@ export interface AgentEvents {
   onHostsFailed(failures: readonly HostFailure[]): void
   /** A scheduler has sent this signal to agents. It is meant for the job. */
   onSignal(signal: NodeJS.Signals): void
+  /** The agent is copying a value of a rank, and no timer runs meanwhile. */
+  onProgress?(): void
 }
 
 export interface HostFailure {

@@ -6,7 +6,7 @@
  * On any other host, it watches the lock for up to 20 s.
  */
 import { randomUUID } from 'node:crypto'
-import { renameSync, rmSync, writeFileSync } from 'node:fs'
+import { promises, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { hostname } from 'node:os'
 import { join } from 'node:path'
 import { readOr } from '../errors.ts'
@@ -32,6 +32,7 @@ export function describeOwner(): string {
 
 export class StateLock {
   #timer: NodeJS.Timeout | undefined
+  #isRenewing = false
 
   /** Does what zmpirun asks of the agent. Returns false if the message is for the rank. */
   obey(message: AgentMessage, answer: (message: AgentMessage) => void, report: (lost: RankMessage) => void): boolean {
@@ -51,7 +52,7 @@ export class StateLock {
     lost: (reason: string) => void,
   ): Promise<SavingOrder & { readonly kind: 'ready' }> {
     const problem = await take(claim)
-    if (problem === undefined) this.#timer = setInterval(renew, RENEWAL, claim, lost).unref()
+    if (problem === undefined) this.#timer = setInterval(() => void this.#renew(claim, lost), RENEWAL).unref()
     return { kind: 'ready', latest: claim.latest, problem }
   }
 
@@ -63,6 +64,19 @@ export class StateLock {
   /** Renews the lock no longer. It stays, because another run of the job may follow. */
   close(): void {
     clearInterval(this.#timer)
+  }
+
+  /** A shared file system may stall. If that blocked the agent, its heartbeats would stop, and its host would count as lost. */
+  async #renew({ directory, owner }: StateOwner, lost: (reason: string) => void): Promise<void> {
+    if (this.#isRenewing) return
+    this.#isRenewing = true
+    const path = join(directory, 'lock')
+    const text = await promises.readFile(path, 'utf8').catch(() => '')
+    // A text of the same length can be written even if the disk is full.
+    if (text.startsWith(owner)) await promises.writeFile(path, textOf(owner), { flag: 'r+' }).catch(() => {})
+    else if (text !== '')
+      lost(`${ownerOf(text).name} has taken ${directory}, because this job had not used it for ${EXPIRY / 1000} s`)
+    this.#isRenewing = false
   }
 }
 
@@ -90,15 +104,6 @@ async function take({ directory, owner }: StateOwner): Promise<string | undefine
   } catch (error) {
     return `cannot write to ${directory}: ${(error as Error).message}`
   }
-}
-
-function renew({ directory, owner }: StateOwner, lost: (reason: string) => void): void {
-  const path = join(directory, 'lock')
-  const text = readText(path)
-  // A text of the same length can be written even if the disk is full.
-  if (text.startsWith(owner)) readOr(undefined, () => writeFileSync(path, textOf(owner), { flag: 'r+' }))
-  else if (text !== '')
-    lost(`${ownerOf(text).name} has taken ${directory}, because this job had not used it for ${EXPIRY / 1000} s`)
 }
 
 /** Lets other jobs have the directory, unless one has taken it already. */

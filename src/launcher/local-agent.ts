@@ -10,7 +10,7 @@ import { availableParallelism, totalmem } from 'node:os'
 import { Readable } from 'node:stream'
 import { readOr } from '../errors.ts'
 import { ControlWriter, LineDecoder, encodeLine } from '../protocol/control.ts'
-import type { AgentMessage, FoundAddress, Network, RankMessage, Write } from '../protocol/control.ts'
+import type { AgentMessage, FoundAddress, Network, OnProgress, RankMessage, Write } from '../protocol/control.ts'
 import { writeEnvironment, type RankEnvironment } from '../protocol/environment.ts'
 import { acceptRanks, controlPathOf, isWindows, signalWindows } from '../protocol/windows.ts'
 import { loadNative } from '../transport/native.ts'
@@ -86,6 +86,7 @@ export class LocalAgent implements Agent {
   #search = Promise.resolve()
   /** By other hosts, see `#checkRoute`. */
   readonly #routes = new Map<string, Socket>()
+  readonly #onProgress = (): void => this.#events.onProgress?.()
 
   /** @param reaper guards the ranks as long as they are there */
   constructor(facts: JobFacts, events: AgentEvents, reaper: Reaper) {
@@ -224,7 +225,11 @@ export class LocalAgent implements Agent {
     this.#reaper.guard(pid)
     this.#killOrder.add(child)
     if (isBackground === true) for (const handle of [child, started.control, stdin, stdout, stderr]) handle?.unref()
-    const control = new ControlChannel(started.control, (message) => this.#events.onMessage(rank, message))
+    const control = new ControlChannel(
+      started.control,
+      (message) => this.#events.onMessage(rank, message),
+      this.#onProgress,
+    )
     const local = {
       process: child,
       isPreloaded: runsPreload(start.command),
@@ -263,6 +268,7 @@ export class LocalAgent implements Agent {
           local.isConnected = true
           this.#introduce(control)
         },
+        this.#onProgress,
         write,
       )
     })
@@ -381,14 +387,16 @@ function closeWhenSilent(stream: Socket): NodeJS.Timeout {
 export class ControlChannel {
   readonly #socket: Socket
   readonly #writer: ControlWriter
+  readonly #onProgress: OnProgress | undefined
   /** Resolves when the rank's end is closed. */
   readonly closed: Promise<void>
 
   /** @param onMessage also gets `broken` for data that is not the protocol. Later messages are ignored. */
-  constructor(socket: Socket, onMessage: (message: RankMessage) => void, write?: Write) {
+  constructor(socket: Socket, onMessage: (message: RankMessage) => void, onProgress?: OnProgress, write?: Write) {
     this.#socket = socket
+    this.#onProgress = onProgress
     this.#writer = new ControlWriter(socket, write)
-    const decoder = new LineDecoder<RankMessage>(onMessage)
+    const decoder = new LineDecoder<RankMessage>(onMessage, onProgress)
     socket.on('data', (bytes: Buffer) => {
       try {
         decoder.push(bytes)
@@ -408,7 +416,7 @@ export class ControlChannel {
   }
 
   send(messages: readonly AgentMessage[]): void {
-    this.#writer.write(messages.flatMap(encodeLine))
+    this.#writer.write(messages.flatMap((message) => encodeLine(message, this.#onProgress)))
   }
 
   /** Asks the rank to end. Returns false if it does not listen any more. */

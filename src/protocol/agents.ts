@@ -41,7 +41,7 @@ export interface AgentStart {
   readonly heartbeatPort: number
   /** Seconds of silence after which the other side is taken for lost. */
   readonly lease: number
-  /** The launcher is part of a program, which may compute for longer than the lease. */
+  /** The launcher is part of a program, which may be stopped for longer than the lease, and does not announce that. */
   readonly isEmbedded: boolean
 }
 
@@ -256,6 +256,8 @@ export class Lease {
   #silence = 0
   #mute = 0
   #isPaused = false
+  /** When the latest beat was, by `performance.now()`. */
+  #beatAt = performance.now()
 
   constructor(options: LeaseOptions) {
     this.#options = options
@@ -284,17 +286,27 @@ export class Lease {
     clearInterval(this.#timer)
   }
 
+  /** Beats in place of the timer, for work that blocks the event loop. It counts no silence, because nobody reads meanwhile. */
+  beatIfDue(): void {
+    if (performance.now() - this.#beatAt >= this.#interval) this.#beat()
+  }
+
   /** One beat; called by a timer. */
   tick(): void {
-    const { seconds, lost, beat } = this.#options
+    const { seconds, lost } = this.#options
     if (!this.#isPaused) {
       this.#silence += this.#interval
       this.#mute += this.#interval
     }
     const isSilent = this.#silence > seconds * 1000
-    if (!isSilent && this.#mute <= MUTE * seconds * 1000) return beat()
+    if (!isSilent && this.#mute <= MUTE * seconds * 1000) return this.#beat()
     this.stop()
     lost(isSilent ? seconds : MUTE * seconds)
+  }
+
+  #beat(): void {
+    this.#beatAt = performance.now()
+    this.#options.beat()
   }
 }
 

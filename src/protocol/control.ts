@@ -200,8 +200,11 @@ export function takeFirst<B extends Uint8Array>(pieces: B[], most: number): B[] 
   return pieces.splice(0, count < 0 ? Infinity : Math.max(count, 1))
 }
 
+/** Called again and again while a file is written or read. That blocks the event loop, for seconds if the value is large. */
+export type OnProgress = () => void
+
 /** Returns the pieces that must follow the line. */
-function enclose(enclosure: Enclosure): readonly Uint8Array[] {
+function enclose(enclosure: Enclosure, onProgress?: OnProgress): readonly Uint8Array[] {
   const { pieces, path = '' } = enclosure
   if (typeof pieces !== 'object') return []
   enclosure.pieces = pieces.length
@@ -212,7 +215,12 @@ function enclose(enclosure: Enclosure): readonly Uint8Array[] {
   }
   const slices = slicesOf(pieces)
   try {
-    withFile(path, 'w', (file) => slices.forEach((slice) => writeFileSync(file, slice)))
+    withFile(path, 'w', (file) => {
+      for (const slice of slices) {
+        writeFileSync(file, slice)
+        onProgress?.()
+      }
+    })
     return []
   } catch {
     // There is no file, or its rank has died.
@@ -222,13 +230,14 @@ function enclose(enclosure: Enclosure): readonly Uint8Array[] {
 }
 
 /** Empties the file, because its rank may keep it open for long. */
-function takePieces(path: string): Uint8Array[] {
+function takePieces(path: string, onProgress?: OnProgress): Uint8Array[] {
   const pieces: Uint8Array[] = []
   withFile(path, 'r+', (file) => {
     for (let length = PIECE; length === PIECE;) {
       const piece = Buffer.allocUnsafeSlow(PIECE)
       length = readSync(file, piece)
       pieces.push(piece.subarray(0, length))
+      onProgress?.()
     }
     ftruncateSync(file)
   })
@@ -251,14 +260,16 @@ const GONE = ['ENOENT', 'ESRCH', 'EACCES', 'EPERM']
 /** Cuts a stream of bytes into messages, whatever the chunks. */
 export class LineDecoder<T> {
   readonly #handle: (message: T) => void
+  readonly #onProgress: OnProgress | undefined
   /** The part of a line that is here, or of the bytes that follow it. */
   readonly #pieces: Buffer[] = []
   /** The message whose bytes arrive, and how many of them are missing. */
   #unfinished: T | undefined
   #missing = 0
 
-  constructor(handle: (message: T) => void) {
+  constructor(handle: (message: T) => void, onProgress?: OnProgress) {
     this.#handle = handle
+    this.#onProgress = onProgress
   }
 
   /** @param chunk messages keep its memory, so nobody may change it */
@@ -301,7 +312,7 @@ export class LineDecoder<T> {
     }
     let taken: Uint8Array[]
     try {
-      taken = takePieces(path)
+      taken = takePieces(path, this.#onProgress)
     } catch (error) {
       if (!GONE.includes((error as NodeJS.ErrnoException).code ?? '')) throw error
       // The rank has died, and its request with it.
@@ -318,8 +329,11 @@ export class LineDecoder<T> {
 }
 
 /** Returns the line, and views of the message's own bytes if they follow it. */
-export function encodeLine(message: RankMessage | AgentMessage): [line: Buffer, ...following: Uint8Array[]] {
-  const following = enclose(enclosureOf(message) ?? {})
+export function encodeLine(
+  message: RankMessage | AgentMessage,
+  onProgress?: OnProgress,
+): [line: Buffer, ...following: Uint8Array[]] {
+  const following = enclose(enclosureOf(message) ?? {}, onProgress)
   return [Buffer.from(`${JSON.stringify(message)}\n`), ...following]
 }
 

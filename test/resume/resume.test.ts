@@ -206,6 +206,16 @@ describe('a loop that goes on from saved state', () => {
     expect(performance.now() - begun).to.be.greaterThan(19_000)
   }).timeout(60_000)
 
+  it('ends if another job has taken its directory @more', async () => {
+    const job = new Run(['-n', '2', RESUMED, '100000', 'slow'], { cwd, timeout: 50_000 })
+    await job.until(/step 10/)
+    const lock = join(cwd, 'resumed.mjs_100000_slow.state', 'lock')
+    writeFileSync(lock, 'process 1 on elsewhere\njob\nhost\n1 1\n'.padEnd(512))
+    const { code, stderr } = await job.ended
+    expect(stderr).to.match(/process 1 on elsewhere has taken \S+, because this job had not used it for 20 s/)
+    expect(code).to.not.equal(0)
+  }).timeout(60_000)
+
   it('needs the same number of ranks without `rows`, also after one rank @more', async () => {
     const words = [RESUMED, '120', 'no rows']
     const alone = new Run(['-n', '1', ...words], { cwd, timeout: 60_000 })

@@ -188,6 +188,7 @@ class HostRanks {
       onGone: (rank) => void Promise.resolve(this.#outputs.get(rank)).then(() => send({ type: 'gone', rank })),
       onHostsFailed: () => {},
       onSignal: () => {},
+      onProgress: () => this.#launcher.beatIfDue(),
     }
   }
 

@@ -137,7 +137,7 @@ export class LauncherConnection {
 
   /** From now on both sides show that they live. `lost`: the launcher has been silent for longer than the lease. */
   keepAlive(seconds: number, heartbeatPort: number, secret: string, lost: (seconds: number) => void): void {
-    const { name, endpoint, isEmbedded } = this.#options
+    const { name, endpoint } = this.#options
     const heartbeat = new Heartbeat(hostOf(endpoint), heartbeatPort, name, secret, () => this.#lease?.sensed())
     this.#heartbeat = heartbeat
     this.#lease = new Lease({
@@ -145,18 +145,29 @@ export class LauncherConnection {
       beat: () => {
         this.send({ type: 'beat' })
         heartbeat.beat()
-        if (isEmbedded === true && ++this.#unanswered > 2) this.#probe(seconds)
+        if (++this.#unanswered > 2) this.#probe(seconds)
       },
       lost,
     })
   }
 
-  /** A program that computes sends nothing. But its port accepts connections for as long as it lives and can be reached. */
+  /** For work that blocks the event loop. */
+  beatIfDue(): void {
+    this.#lease?.beatIfDue()
+  }
+
+  /**
+   * A launcher sends nothing while it waits for a file system or a terminal, or while its program computes. But ZeroMQ's thread
+   * still greets each new connection, unless the process is stopped. A program may also be stopped without notice, so for it the
+   * connection is enough.
+   */
   #probe(seconds: number): void {
-    const { endpoint } = this.#options
-    const socket = connect({ host: hostOf(endpoint), port: portOf(endpoint), timeout: seconds * 1000 }).unref()
+    const { endpoint, isEmbedded } = this.#options
+    const host = hostOf(endpoint)
+    if (host === '') return
+    const socket = connect({ host, port: portOf(endpoint), timeout: seconds * 1000 }).unref()
     socket.on('error', () => {}).on('timeout', () => socket.destroy())
-    socket.on('connect', () => {
+    socket.once(isEmbedded === true ? 'connect' : 'data', () => {
       this.#lease?.heard()
       socket.destroy()
     })

@@ -31,7 +31,7 @@ const MESSAGES: readonly (RankMessage | AgentMessage)[] = [
   { type: 'abort', code: 3, reason: 'line one\nline two\r\n"quoted"' },
   { type: 'gone', rank: 4, how: 'failed', detail: '', sent: 7 },
 ]
-const STREAM = Buffer.concat(MESSAGES.flatMap(encodeLine))
+const STREAM = Buffer.concat(MESSAGES.flatMap((message) => encodeLine(message)))
 
 const streamOf = (message: RankMessage | AgentMessage): Buffer => Buffer.concat(encodeLine(message))
 
