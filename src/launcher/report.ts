@@ -280,6 +280,8 @@ function afterHost({ host = '', isLost, login = [], reason = '', words = [] }: P
     if (sign.test(text))
       return remedy.replace('$LOGIN', () => login.join(' ')).replace('$TARGET', () => login.slice(1).join(' '))
   if (isLost === true) return `see whether ${host} is up and its network works`
+  if (reason.includes('it has been silent'))
+    return 'if its files are slow, allow more seconds: ZMPI_START_TIMEOUT=120; else see whether its network works'
   return login.length === 0 ? 'choose other hosts' : `try it by hand: ${login.join(' ')} true`
 }
 

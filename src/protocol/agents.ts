@@ -256,11 +256,14 @@ export class Lease {
   #silence = 0
   #mute = 0
   #isPaused = false
+  /** The seconds of silence that are bearable now. */
+  #seconds: number
   /** When the latest beat was, by `performance.now()`. */
   #beatAt = performance.now()
 
   constructor(options: LeaseOptions) {
     this.#options = options
+    this.#seconds = options.seconds
     this.#interval = Math.min(BEAT, (options.seconds * 1000) / BEATS)
     this.#timer = setInterval(() => this.tick(), this.#interval).unref()
   }
@@ -282,6 +285,11 @@ export class Lease {
     this.heard()
   }
 
+  /** Bears so many seconds of silence from now on, but no fewer than the lease has. */
+  allow(seconds: number): void {
+    this.#seconds = Math.max(seconds, this.#options.seconds)
+  }
+
   stop(): void {
     clearInterval(this.#timer)
   }
@@ -293,7 +301,7 @@ export class Lease {
 
   /** One beat; called by a timer. */
   tick(): void {
-    const { seconds, lost } = this.#options
+    const seconds = this.#seconds
     if (!this.#isPaused) {
       this.#silence += this.#interval
       this.#mute += this.#interval
@@ -301,7 +309,7 @@ export class Lease {
     const isSilent = this.#silence > seconds * 1000
     if (!isSilent && this.#mute <= MUTE * seconds * 1000) return this.#beat()
     this.stop()
-    lost(isSilent ? seconds : MUTE * seconds)
+    this.#options.lost(isSilent ? seconds : MUTE * seconds)
   }
 
   #beat(): void {

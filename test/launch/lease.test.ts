@@ -9,7 +9,7 @@ import { setTimeout as pause } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
 import { quoteForShell } from '../../src/text.ts'
-import { program, Run } from '../support/zmpirun.ts'
+import { program, Run, zmpirun } from '../support/zmpirun.ts'
 
 const ZMPIRUN = fileURLToPath(new URL('../../../bin/zmpirun.js', import.meta.url))
 const LEASE = 2
@@ -35,6 +35,11 @@ describe('the lease @more', function () {
       const { stderr } = await promisify(execFile)(process.execPath, words, { env: { ...process.env, ...slow(name) } })
       expect(stderr).to.equal('')
     })
+
+  it('does not end while an agent reads the program', async () => {
+    const ended = zmpirun([...FAR, program('sum.mjs')], { env: slow('program'), timeout: 50_000 })
+    expect(await ended).to.include({ code: 0, stderr: '' })
+  })
 
   /** A job that saves state, and goes on until it is ended. */
   const endless = (): string[] => [...FAR, '-x', `STATE=${cwd}`, program('resumed.mjs'), '1000000', 'slow', '1000']

@@ -149,7 +149,7 @@ export class Fleet implements Agent {
   }
 
   #add(host: Host, all: readonly RankStart[]): void {
-    const { starter, lease } = this.#options
+    const { starter, lease, startLimit } = this.#options
     const name = nameOf(host)
     const ranks = all.filter(({ placement }) => placement.host === host)
     // A scheduler sends its signals to all agents. Only one that ends the job may come more than once.
@@ -161,6 +161,7 @@ export class Fleet implements Agent {
       ranks,
       login: starter.login?.(host) ?? [],
       lease,
+      startLimit,
       events: { ...this.#events, onSignal },
       send: (order, bytes) => this.#connections.send(name, order, bytes),
     })

@@ -17,6 +17,8 @@ interface RemoteHostOptions {
   /** See HostFailure. */
   readonly login: readonly string[]
   readonly lease: number
+  /** Takes the place of a shorter lease until the agent has started its ranks. Until then it reads many files, which may be slow. */
+  readonly startLimit?: number
   readonly events: AgentEvents
   readonly send: (order: Order, bytes?: Uint8Array) => void
 }
@@ -27,6 +29,7 @@ export class RemoteHost {
   readonly #ranks: Map<number, boolean>
   readonly #streams: SplitStreams
   #lease: Lease | undefined
+  #startedRanks = 0
   /** The job's directory there, which the agent removes at its end; undefined: there is none, or not any more. */
   directory: string | undefined
   #isInUse = false
@@ -89,6 +92,7 @@ export class RemoteHost {
     switch (message.type) {
       case 'hello':
         this.#keepAlive('it')
+        this.#lease?.allow(this.#options.startLimit ?? 0)
         return this.#greet()
       case 'ready':
         this.directory = message.directory
@@ -176,6 +180,7 @@ export class RemoteHost {
 
   #started(rank: number, pid: number): void {
     this.#ranks.set(rank, true)
+    if (++this.#startedRanks === this.#options.ranks.length) this.#lease?.allow(this.#options.lease)
     const { hasInput } = this.#options.ranks.find(({ placement }) => placement.rank === rank) as RankStart
     this.#options.events.onStart(rank, pid, {
       stdin: hasInput ? this.#streams.writable(rank, 'stdin') : undefined,

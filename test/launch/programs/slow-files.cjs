@@ -1,4 +1,5 @@
-// Loaded before every process of a job. In agents, the calls of `node:fs` that ZMPI_TEST_SLOW names take longer than the tests' lease.
+// Loaded before every process of a job. In agents, something takes longer than the tests' lease.
+// ZMPI_TEST_SLOW names one of the ways below, or the function of `node:fs` that copies slowly.
 const fs = require('node:fs')
 const { setTimeout: pause } = require('node:timers/promises')
 
@@ -14,6 +15,14 @@ const WAYS = {
     fs[name] = (file, bytes, ...rest) => {
       if (typeof file === 'number') block((MILLISECONDS * bytes.length) / BYTES)
       return original(file, bytes, ...rest)
+    }
+  },
+  /** The program is read slowly. */
+  program() {
+    const { readFileSync } = fs
+    fs.readFileSync = (path, options) => {
+      if (String(path).endsWith('sum.mjs')) block(MILLISECONDS)
+      return readFileSync(path, options)
     }
   },
   /** A renewal of a state's lock stalls, however it is written. */
@@ -33,4 +42,4 @@ const WAYS = {
 }
 
 const name = process.env.ZMPI_TEST_SLOW
-if (/agent-main/.test(process.argv[1])) WAYS[name === 'lock' ? 'lock' : 'copy'](name)
+if (/agent-main/.test(process.argv[1])) WAYS[name in WAYS ? name : 'copy'](name)

@@ -73,6 +73,10 @@ describe('failureBlock', () => {
       'has not answered within 30 s',
       'if the login there takes long, allow more seconds: ZMPI_START_TIMEOUT=120; else try it by hand: ssh -p 22 bob@h2 true',
     ],
+    [
+      'it has been silent for 30 s',
+      'if its files are slow, allow more seconds: ZMPI_START_TIMEOUT=120; else see whether its network works',
+    ],
   ] as const)
     it(`names the next step for a host that cannot be used: ${reason}`, () => {
       const login = ['ssh', '-p', '22', 'bob@h2']

@@ -38,6 +38,14 @@ describe('Lease', () => {
     expect(ticks(1)).to.deep.equal(['lost 12000'])
   })
 
+  it('bears a longer silence for as long as that is allowed, and never a shorter one', () => {
+    lease.allow(5000)
+    expect(ticks(5000)).to.not.include('lost 4000')
+    lease.heard()
+    lease.allow(1)
+    expect(ticks(4001).slice(-2)).to.deep.equal(['beat', 'lost 4000'])
+  })
+
   it('waits as long as it takes for one who has said that it will be stopped, and counts anew afterwards', () => {
     lease.pause(true)
     lease.heard()
