@@ -32,7 +32,6 @@ export function describeOwner(): string {
 
 export class StateLock {
   #timer: NodeJS.Timeout | undefined
-  #isRenewing = false
 
   /** Does what zmpirun asks of the agent. Returns false if the message is for the rank. */
   obey(message: AgentMessage, answer: (message: AgentMessage) => void, report: (lost: RankMessage) => void): boolean {
@@ -52,7 +51,7 @@ export class StateLock {
     lost: (reason: string) => void,
   ): Promise<SavingOrder & { readonly kind: 'ready' }> {
     const problem = await take(claim)
-    if (problem === undefined) this.#timer = setInterval(() => void this.#renew(claim, lost), RENEWAL).unref()
+    if (problem === undefined) this.#timer = keepRenewing(() => renew(claim, lost))
     return { kind: 'ready', latest: claim.latest, problem }
   }
 
@@ -65,19 +64,20 @@ export class StateLock {
   close(): void {
     clearInterval(this.#timer)
   }
+}
 
-  /** A shared file system may stall. If that blocked the agent, its heartbeats would stop, and its host would count as lost. */
-  async #renew({ directory, owner }: StateOwner, lost: (reason: string) => void): Promise<void> {
-    if (this.#isRenewing) return
-    this.#isRenewing = true
-    const path = join(directory, 'lock')
-    const text = await promises.readFile(path, 'utf8').catch(() => '')
-    // A text of the same length can be written even if the disk is full.
-    if (text.startsWith(owner)) await promises.writeFile(path, textOf(owner), { flag: 'r+' }).catch(() => {})
-    else if (text !== '')
-      lost(`${ownerOf(text).name} has taken ${directory}, because this job had not used it for ${EXPIRY / 1000} s`)
-    this.#isRenewing = false
-  }
+/**
+ * Renews a lock until the timer is cleared, never twice at once. A shared file system may stall, so `renewOnce` must not block. Else an
+ * agent would send no heartbeats, and the server of a pool would answer nobody.
+ */
+export function keepRenewing(renewOnce: () => Promise<void>): NodeJS.Timeout {
+  let underWay: Promise<unknown> | undefined
+  return setInterval(() => {
+    // The next renewal may succeed after an error.
+    underWay ??= renewOnce()
+      .catch(() => {})
+      .finally(() => (underWay = undefined))
+  }, RENEWAL).unref()
 }
 
 /** Resolves when the directory is this job's, or with the reason why it is not. */
@@ -104,6 +104,15 @@ async function take({ directory, owner }: StateOwner): Promise<string | undefine
   } catch (error) {
     return `cannot write to ${directory}: ${(error as Error).message}`
   }
+}
+
+async function renew({ directory, owner }: StateOwner, lost: (reason: string) => void): Promise<void> {
+  const path = join(directory, 'lock')
+  const text = await promises.readFile(path, 'utf8')
+  // A text of the same length can be written even if the disk is full.
+  if (text.startsWith(owner)) await promises.writeFile(path, textOf(owner), { flag: 'r+' })
+  else if (text !== '')
+    lost(`${ownerOf(text).name} has taken ${directory}, because this job had not used it for ${EXPIRY / 1000} s`)
 }
 
 /** Lets other jobs have the directory, unless one has taken it already. */

@@ -2,7 +2,7 @@
  * Starts a job from a checked command line: creates its directory, its shared memory, its pipes and an agent for each host,
  * and lets the signals of this process act on it.
  */
-import { readdirSync, rmSync, statSync, writeFileSync } from 'node:fs'
+import { promises, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { hostname } from 'node:os'
 import { dirname, join } from 'node:path'
 import type { Readable } from 'node:stream'
@@ -15,6 +15,7 @@ import { isWindows, writeNetwork } from '../protocol/windows.ts'
 import { createSegment } from '../transport/shared-memory/segment.ts'
 import { makeDirectory } from '../directories.ts'
 import type { Agent, AgentEvents, RankStart } from './agent.ts'
+import { keepRenewing } from './claims.ts'
 import { Job, type JobRequest, type JobResult } from './job.ts'
 import { LocalAgent, type JobFacts } from './local-agent.ts'
 import { JobRuns } from './looks.ts'
@@ -177,8 +178,7 @@ function warnOfOthers(
   )
 }
 
-/** Milliseconds between two signs that a job still has its directory, and without one until another job may take it. */
-const RENEWAL = 5000
+/** Milliseconds without a sign that a job still has its directory, until another job may take it. */
 const EXPIRY = 60_000
 
 /** Keeps other jobs from the directory of `--output`, by a file that the reaper removes, or that expires if the machine is lost. */
@@ -199,8 +199,7 @@ export function lockDirectory(directory: string | undefined): (() => void) | und
     )
   }
   const reaper = new Reaper(path, 'file')
-  const renew = (): void => readOr(undefined, () => writeFileSync(path, owner, { flag: 'r+' }))
-  const timer = setInterval(renew, RENEWAL).unref()
+  const timer = keepRenewing(() => promises.writeFile(path, owner, { flag: 'r+' }))
   return () => {
     clearInterval(timer)
     reaper.close()

@@ -292,6 +292,11 @@ describe('a pool that a program starts', function () {
     expect(stdout).to.equal('there is room again\n')
   })
 
+  it('serves while the file system of its output stalls @more', async () => {
+    const { stdout } = await inShell('timeout -s KILL 60 "$@"', 'stalled-logs.js', '')
+    expect(stdout).to.equal('served\nrenewed\n')
+  })
+
   it('goes on while the disk of its log is full, warns once, and writes again afterwards @more', async () => {
     const { stdout, stderr } = await inShell('"$@" > /dev/full && tr -d . < "$LOG" && rm "$LOG"', 'logs.js', 'full')
     expect(stdout).to.include('there is room again\n')
