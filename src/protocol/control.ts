@@ -395,6 +395,8 @@ export function pauseProcess(): void {
 
 /** Short pieces that wait are joined up to so many bytes, which saves system calls. */
 const JOINED = 2 ** 20
+/** The errors of a write that may succeed later: the channel is full, or the kernel is short of memory. */
+const NO_ROOM = ['EAGAIN', 'ENOBUFS', 'ENOMEM']
 
 /** Writes without the socket, which Node would close if the other side has gone. Then the last messages of that side would be lost. */
 export class ControlWriter {
@@ -432,7 +434,7 @@ export class ControlWriter {
         this.#rest = this.#rest.subarray(this.#write(this.#rest))
       }
     } catch (error) {
-      if ((error as NodeJS.ErrnoException).code === 'EAGAIN') {
+      if (NO_ROOM.includes((error as NodeJS.ErrnoException).code ?? '')) {
         // If something was written, the other side is reading: on macOS, a channel holds only 8 KiB.
         this.#timer = setTimeout(() => this.#try(), hasWritten ? 0 : PAUSE).unref()
         return
@@ -445,7 +447,11 @@ export class ControlWriter {
 
   #takeNext(): Uint8Array {
     const pieces = takeFirst(this.#later, JOINED)
-    return pieces.length === 1 ? (pieces[0] as Uint8Array) : Buffer.concat(pieces)
+    const joined = pieces.length === 1 ? pieces[0] : readOr(undefined, () => Buffer.concat(pieces))
+    if (joined !== undefined) return joined
+    // The system has refused the memory.
+    this.#later.unshift(...pieces.slice(1))
+    return pieces[0] as Uint8Array
   }
 }
 

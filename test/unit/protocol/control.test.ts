@@ -152,6 +152,38 @@ describe('control channel', () => {
     expect(seconds).to.be.below(2)
   })
 
+  for (const code of ['ENOBUFS', 'ENOMEM'])
+    it(`writes again after ${code}`, () => {
+      const written: Uint8Array[] = []
+      let attempts = 0
+      const writer = new ControlWriter(new Socket(), (bytes) => {
+        if (attempts++ === 0) throw Object.assign(new Error('no memory'), { code })
+        written.push(bytes)
+        return bytes.length
+      })
+      writer.write([Buffer.from('one\n')])
+      writer.finishNow()
+      expect(written.join('')).to.equal('one\n')
+    })
+
+  it('writes pieces one by one if there is no memory to join them', () => {
+    const written: Uint8Array[] = []
+    const writer = new ControlWriter(new Socket(), (bytes) => {
+      written.push(bytes)
+      return bytes.length
+    })
+    const concat = Object.getOwnPropertyDescriptor(Buffer, 'concat') as PropertyDescriptor
+    Buffer.concat = () => {
+      throw new RangeError('Array buffer allocation failed')
+    }
+    try {
+      writer.write(['one\n', 'two\n', 'three\n'].map((line) => Buffer.from(line)))
+    } finally {
+      Object.defineProperty(Buffer, 'concat', concat)
+    }
+    expect(written.join('')).to.equal('one\ntwo\nthree\n')
+  })
+
   it('passes over empty lines', () => {
     const read: unknown[] = []
     new LineDecoder<unknown>((message) => read.push(message)).push(Buffer.from('\n\n{"a":1}\n\n'))
