@@ -3,7 +3,7 @@
  * what docs/tasks.md promises. The checks hold for any timing, unless a rank stands still for 5 s.
  * Prints `well`, or the settings and each broken promise.
  *
- * Arguments: the seed, and `started` for `startPool` or `job` for `pool`.
+ * Arguments: the seed, and `started` for `startPool` or `job` for `pool`. `scarce` is a started pool whose processes are refused memory.
  */
 import { readFileSync } from 'node:fs'
 import { setImmediate as nextTurn, setTimeout as pause } from 'node:timers/promises'
@@ -17,7 +17,8 @@ type Task = Remotes<Tasks>['first']
 
 const STEPS = 60
 const random = new Random(Number(process.argv[2]))
-const isStarted = process.argv[3] === 'started'
+const isStarted = process.argv[3] !== 'job'
+const isScarce = process.argv[3] === 'scarce'
 
 const common = { retries: random.pick([0, 0, 1]), copyArguments: random.pick([undefined, false]) }
 const own = {
@@ -28,7 +29,7 @@ const own = {
   hosts: random.pick([undefined, undefined, 'one:2,two:1', 'localhost:1,one:2']),
 }
 const settings: typeof common & Partial<typeof own> = isStarted ? { ...common, ...own } : common
-const hasDeaths = random.chance(0.35)
+const hasDeaths = random.chance(0.35) || isScarce
 const hasLimits = random.chance(0.5)
 const ending = isStarted ? random.pick(['waits', 'waits', 'finishes', 'finishes', 'closes'] as const) : 'waits'
 const mayRepeat = hasDeaths && settings.retries > 0
@@ -47,7 +48,9 @@ function planOf(isLimited: boolean, trouble: number): Plan {
   const id = plans++
   const way = random.pick(WAYS)
   const time = random.chance(0.05) ? random.pick([12, 30]) : random.pick([0, 0, 0, 0.1, 1, 3])
-  const load = random.chance(0.1) ? random.pick([new Uint8Array(200_000).fill(id), new Map([[id, 'rare']])]) : id
+  const load = random.chance(isScarce ? 0.4 : 0.1)
+    ? random.pick([new Uint8Array(200_000).fill(id), new Map([[id, 'rare']])])
+    : id
   let end: Plan['end'] = 'returns'
   if (random.chance(trouble)) end = random.pick(['throws', 'returns a function'] as const)
   else if (hasDeaths && random.chance(0.015)) end = random.pick(['exits', 'is killed'] as const)
@@ -69,6 +72,7 @@ function checkError(error: unknown, failed: readonly Plan[], { signal, timeout }
     (code === 'ERR_TIMEOUT' && timeout !== undefined) ||
     (code === 'ERR_ABORTED' && (signal?.aborted === true || ending === 'closes')) ||
     (code === 'ERR_RANK_FAILED' && hasDeaths) ||
+    (isScarce && /allocation failed|memory/.test(message)) ||
     failed.some(({ id, end }) => end === 'throws' && message === `plan ${id} has thrown`) ||
     failed.some(({ end }) => end === 'returns a function' && message.includes(': result.load is ')) ||
     failed.some(({ load }) => typeof load === 'function' && /: (arguments|item).*\.load is /.test(message))
@@ -186,7 +190,8 @@ function checkStarts(starts: readonly Start[]): void {
     if (mayRepeat || !calls.has(id)) continue
     check(!unstarted.has(id), `call ${id} has started, although its error denies that`)
     const before = latest.get(`${task} ${pid}`) ?? -1
-    check(before < id || mayPass, `call ${before} has started before call ${id}`)
+    // Without memory, a rank may die before it has read a call. Then another rank gets that call later.
+    check(before < id || mayPass || isScarce, `call ${before} has started before call ${id}`)
     latest.set(`${task} ${pid}`, id)
   }
   if (tasksPerRank === undefined) return

@@ -7,16 +7,21 @@ import { program, zmpirun } from '../support/zmpirun.ts'
 
 const PROGRAM = fileURLToPath(new URL('pool-program.js', import.meta.url))
 
-const AS_ON_MACOS = { NODE_OPTIONS: `--require=${JSON.stringify(program('other-system.cjs'))}` }
-
-/** Returns what went wrong, or undefined. One seed in four uses `pool` instead of `startPool`, and one in three has no shared memory. */
+/**
+ * Returns what went wrong, or undefined. One seed in four uses `pool` instead of `startPool`, and one in three has no shared memory.
+ * One started pool in five is refused memory now and then.
+ */
 export async function runPool(seed: number): Promise<string | undefined> {
   const directory = mkdtempSync(join(tmpdir(), 'zmpi-pools-'))
   const [kind, ranks] = seed % 4 === 0 ? ['job', 1 + ((seed / 4) % 4)] : ['started', 1]
-  const env = { STARTS: join(directory, 'starts'), ...(seed % 3 === 0 && AS_ON_MACOS) }
+  const isScarce = kind === 'started' && seed % 5 === 4
+  const preloads = [...(seed % 3 === 0 ? ['other-system.cjs'] : []), ...(isScarce ? ['scarce-memory.cjs'] : [])]
+  const NODE_OPTIONS = preloads.map((name) => `--require=${JSON.stringify(program(name))}`).join(' ')
+  const env = { STARTS: join(directory, 'starts'), NODE_OPTIONS }
+  const words = ['-n', String(ranks), PROGRAM, String(seed), isScarce ? 'scarce' : kind]
   const options = { env, timeout: 100_000 }
   try {
-    const { code, stdout, stderr } = await zmpirun(['-n', String(ranks), PROGRAM, String(seed), kind], options)
+    const { code, stdout, stderr } = await zmpirun(words, options)
     const hasWarning = /\(node:\d+\)/.test(stderr)
     return code === 0 && /^(\[0\] )?well\n$/.test(stdout) && !hasWarning
       ? undefined
