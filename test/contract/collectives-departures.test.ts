@@ -113,7 +113,9 @@ async function untilOpening(comm: Communicator): Promise<void> {
 }
 
 for (const { name: network, open } of NETWORKS)
-  describe(`a collective whose rank has failed: ${network}`, () => {
+  describe(`a collective whose rank has failed: ${network}`, function () {
+    // All ranks are in this process, and each one that waits yields the core. On a busy machine, a test then takes 30 s.
+    this.timeout(120_000)
     const isQuick = network === 'memory'
     for (const [name, call] of Object.entries(CALLS)) {
       it(`${name} ends on all other ranks, with its result or an error that names the rank${isQuick ? '' : ' @more'}`, async () => {
