@@ -233,6 +233,11 @@ describe('a pool that a program starts', function () {
         expect(stdout, stderr).to.equal('done\n')
       })
 
+  it('names the cause if there is no memory for the remote array of another host @more', async () => {
+    const { stdout, stderr } = await inShell('exec timeout 100 "$@"', 'no-memory.js', 'a remote array,elsewhere')
+    expect(stdout, stderr).to.equal('done\n')
+  })
+
   it('gives new ranks its shared state after its host has got another name @more', async () => {
     const preload = fileURLToPath(new URL('../../../test/tasks/programs/host-name.cjs', import.meta.url))
     const { stdout, stderr } = start('', 'renamed-host.js', { NODE_OPTIONS: `--require ${JSON.stringify(preload)}` })

@@ -261,8 +261,8 @@ export class Fleet implements Agent {
       if (frames === undefined) return host?.lose('the connection to its agent has ended')
       try {
         host?.hear(decode<Report>(frames))
-      } catch {
-        host?.lose('its agent has said what no agent says')
+      } catch (error) {
+        host?.lose(`a message of its agent could not be handled here: ${String(error)}`)
       }
     }, this.#options.isBackground)
   }

@@ -1,5 +1,6 @@
 import { execFileSync } from 'node:child_process'
 import { readFileSync } from 'node:fs'
+import { remoteArray } from 'zmpi/shared'
 
 export const LARGE_BYTES = 600 * 2 ** 20
 
@@ -13,3 +14,7 @@ export function limitMemory(bytes: number): void {
 export const catchAll = (): void => void process.on('uncaughtException', () => {})
 export const make = (): Uint8Array => new Uint8Array(LARGE_BYTES)
 export const lengthOf = (array: Uint8Array): number => array.length
+
+export async function makeRemote(): Promise<void> {
+  await (await remoteArray(Uint8Array, LARGE_BYTES)).get(0, 1)
+}

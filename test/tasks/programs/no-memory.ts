@@ -1,4 +1,4 @@
-// The system refuses the memory for one value: to this program for a result, or to a rank for an argument.
+// The system refuses the memory for one value: to this program for a result or a remote array, or to a rank for an argument.
 import { deepEqual, equal, match, rejects } from 'node:assert/strict'
 import { startPool } from 'zmpi/pool'
 import { startSession } from 'zmpi/session'
@@ -24,6 +24,10 @@ if (what === 'a result of a session') {
     limitMemory(0.8 * LARGE_BYTES)
     await rejects(tasks.make(), { code: 'ERR_RANK_FAILED', message: NO_MEMORY })
     // The next rank inherits the limit.
+    limitMemory(Infinity)
+  } else if (what === 'a remote array') {
+    limitMemory(0.8 * LARGE_BYTES)
+    await rejects(tasks.makeRemote(), { code: 'ERR_RANK_FAILED', message: /allocation failed/ })
     limitMemory(Infinity)
   } else {
     await Promise.all([tasks.catchAll(), tasks.limitMemory(0.8 * LARGE_BYTES)])
