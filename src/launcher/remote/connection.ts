@@ -104,6 +104,11 @@ interface LauncherConnectionOptions
   readonly broken: (how: string) => void
 }
 
+/** After so many beats without an answer, the agent probes the launcher's port. */
+const PROBE_AFTER = 2
+/** After so many leases without an answer, beats pause. The launcher does not read them then, and each takes 8 KiB of its memory. */
+const PAUSE_AFTER = 4
+
 /** The agent's end. */
 export class LauncherConnection {
   readonly #options: LauncherConnectionOptions
@@ -111,8 +116,9 @@ export class LauncherConnection {
   readonly #framing = new Framing()
   #lease: Lease | undefined
   #heartbeat: Heartbeat | undefined
-  /** Beats since the launcher's last message. */
+  /** Beats since the launcher's last message, and the time of the first one by `performance.now()`. */
   #unanswered = 0
+  #unansweredSince = 0
   #isClosed = false
 
   constructor(options: LauncherConnectionOptions) {
@@ -143,16 +149,18 @@ export class LauncherConnection {
     this.#lease = new Lease({
       seconds,
       beat: () => {
-        this.send({ type: 'beat' })
+        if (this.#unanswered++ === 0) this.#unansweredSince = performance.now()
+        if (performance.now() - this.#unansweredSince < PAUSE_AFTER * seconds * 1000) this.send({ type: 'beat' })
         heartbeat.beat()
-        if (++this.#unanswered > 2) this.#probe(seconds)
+        if (this.#unanswered > PROBE_AFTER) this.#probe(seconds)
       },
       lost,
     })
   }
 
-  /** For work that blocks the event loop. */
+  /** For work that blocks the event loop. The launcher's answers may wait unread meanwhile. */
   beatIfDue(): void {
+    this.#unanswered = 0
     this.#lease?.beatIfDue()
   }
 

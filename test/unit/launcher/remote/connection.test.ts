@@ -1,4 +1,5 @@
 import { randomBytes } from 'node:crypto'
+import { setTimeout as pause } from 'node:timers/promises'
 import { expect } from 'chai'
 import { AgentConnections, LauncherConnection, SplitStreams } from '../../../../src/launcher/remote/connection.ts'
 import { createKeys } from '../../../../src/transport/zeromq/sockets.ts'
@@ -41,6 +42,40 @@ describe('the connections of agents', () => {
       await served
       expect([reports[0], reports.at(-1)]).to.deep.equal(['agent {"type":"gone","rank":1}', 'agent has ended'])
     })
+
+  it('pile up no beats for a launcher that does not answer, and carry them again when it does', async () => {
+    let [datagrams, beats] = [0, 0]
+    const connections = new AgentConnections('none', SECRET, 5, () => ++datagrams > 0)
+    const { endpoint, heartbeatPort } = await connections.listen('tcp://127.0.0.1:*')
+    const served = connections.serve(() => void beats++)
+    const untilBeats = async (count: number): Promise<void> => {
+      const isReached = (): boolean => beats >= count
+      while (!isReached()) await pause(10)
+    }
+    const launcher = new LauncherConnection({ name: 'agent', endpoint, keys: 'none', lease: 5, broken: () => {} })
+    try {
+      launcher.keepAlive(0.1, heartbeatPort, SECRET, () => {})
+      launcher.pause(true)
+      // A lease has eight beats.
+      const isLong = (): boolean => datagrams >= 100 && beats > 0
+      while (!isLong()) await pause(10)
+      expect(beats).to.be.below(50)
+      connections.send('agent', { type: 'beat' })
+      await launcher.receive()
+      await untilBeats(beats + 1)
+      // An agent that copies for long reads no answer, and must go on beating.
+      const before = beats
+      for (let count = 0; count < 100; count++) {
+        Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 15)
+        launcher.beatIfDue()
+      }
+      await untilBeats(before + 100)
+    } finally {
+      launcher.close()
+      connections.close()
+      await served
+    }
+  })
 
   it('need no heartbeats within a host', async () => {
     const connections = new AgentConnections('none', SECRET, 5, () => true)
