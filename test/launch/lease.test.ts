@@ -21,9 +21,9 @@ const slow = (name: string) => ({
 
 describe('the lease @more', function () {
   this.timeout(60_000)
-  let cwd = ''
-  beforeEach(() => (cwd = mkdtempSync(join(tmpdir(), 'zt-'))))
-  afterEach(() => rmSync(cwd, { recursive: true }))
+  let state = ''
+  beforeEach(() => (state = mkdtempSync(join(tmpdir(), 'zt-'))))
+  afterEach(() => rmSync(state, { recursive: true }))
 
   for (const [name, deed] of [
     ['writeFileSync', 'hands a large value to its rank'],
@@ -42,12 +42,12 @@ describe('the lease @more', function () {
   })
 
   /** A job that saves state, and goes on until it is ended. */
-  const endless = (): string[] => [...FAR, '-x', `STATE=${cwd}`, program('resumed.mjs'), '1000000', 'slow', '1000']
+  const endless = (): string[] => [...FAR, '-x', `STATE=${state}`, program('resumed.mjs'), '1000000', 'slow', '1000']
 
   it('does not end while the file system of a saved state stalls', async () => {
     const job = new Run(endless(), { env: slow('lock'), timeout: 50_000 })
     await job.until(/step 10/)
-    const readLock = (): string => readFileSync(join(cwd, 'lock'), 'utf8')
+    const readLock = (): string => readFileSync(join(state, 'lock'), 'utf8')
     for (const first = readLock(); readLock() === first && job.stderr === '';) await pause(50)
     job.kill('SIGINT')
     const { code, stderr } = await job.ended
