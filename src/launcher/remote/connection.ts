@@ -106,7 +106,10 @@ interface LauncherConnectionOptions
 
 /** After so many beats without an answer, the agent probes the launcher's port. */
 const PROBE_AFTER = 2
-/** After so many leases without an answer, beats pause. The launcher does not read them then, and each takes 8 KiB of its memory. */
+/**
+ * After so many leases without an answer, beats pause, because each unread one takes 8 KiB of the launcher's memory. No outage lasts
+ * that long: a launcher that runs gives a mute connection up after three leases.
+ */
 const PAUSE_AFTER = 4
 
 /** The agent's end. */
