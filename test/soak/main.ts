@@ -14,6 +14,7 @@ import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { setTimeout as pause } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
+import { getHeapStatistics } from 'node:v8'
 import { isMpiError } from 'zmpi'
 import { startPool } from 'zmpi/pool'
 import { Random } from '../support/random.ts'
@@ -173,8 +174,9 @@ const sampling = setInterval(() => {
 function liveMegabytes(): number {
   if (globalThis.gc === undefined) throw new Error('start the soak by npm run soak, which gives Node --expose-gc')
   globalThis.gc()
-  const { heapUsed, external } = process.memoryUsage()
-  return (heapUsed + external) / 2 ** 20
+  // `process.memoryUsage` needs a descriptor, and all may be taken just now.
+  const heap = getHeapStatistics()
+  return (heap.used_heap_size + heap.external_memory) / 2 ** 20
 }
 
 const [liveBefore] = await Promise.all([
