@@ -4,16 +4,18 @@
  *
  * The last line of the lock is the time, which changes every 5 s. Another job on the host of zmpirun sees whether that process lives.
  * On any other host, it watches the lock for up to 20 s.
+ *
+ * A shared file system may stall, so taking and renewing a lock never block. Else an agent would send no heartbeats, and the server of a
+ * pool would answer nobody.
  */
 import { randomUUID } from 'node:crypto'
-import { promises, renameSync, rmSync, writeFileSync } from 'node:fs'
+import { promises, rmSync, writeFileSync } from 'node:fs'
 import { hostname } from 'node:os'
-import { join } from 'node:path'
+import { dirname, join } from 'node:path'
 import { readOr } from '../errors.ts'
-import { makeDirectory } from '../directories.ts'
 import { pause } from '../globals.ts'
 import type { AgentMessage, RankMessage } from '../protocol/control.ts'
-import type { SavingOrder, StateOwner } from '../protocol/saving.ts'
+import type { SavingOrder, SavingReport, StateOwner } from '../protocol/saving.ts'
 import { hostIdentity, readText, sendSignal, startTimeOf } from './processes.ts'
 
 /** Milliseconds between two signs that the job lives, without any until another job takes the directory, and between two looks. */
@@ -32,26 +34,34 @@ export function describeOwner(): string {
 
 export class StateLock {
   #timer: NodeJS.Timeout | undefined
+  /** The run is over. A claim may still be under way. */
+  #isClosed = false
+  /** The job is over, too. */
+  #release: (SavingOrder & { readonly kind: 'release' }) | undefined
 
   /** Does what zmpirun asks of the agent. Returns false if the message is for the rank. */
-  obey(message: AgentMessage, answer: (message: AgentMessage) => void, report: (lost: RankMessage) => void): boolean {
+  obey(message: AgentMessage, answer: (message: AgentMessage) => void, tell: (message: RankMessage) => void): boolean {
     if (message.type !== 'saving') return false
     const { order } = message
-    if (order.kind === 'release') releaseState(order)
-    else if (order.kind === 'claim') {
-      const lost = (reason: string): void => report({ type: 'saving', report: { kind: 'lost', reason } })
-      void this.claim(order, lost).then((ready) => answer({ type: 'saving', order: ready }))
+    if (order.kind === 'release') {
+      this.#release = order
+      releaseState(order)
+    } else if (order.kind === 'claim') {
+      const onReport = (report: SavingReport): void => tell({ type: 'saving', report })
+      void this.claim(order, onReport).then((ready) => answer({ type: 'saving', order: ready }))
     } else return false
     return true
   }
 
-  /** @param lost called if another job has taken the directory, because this process did not run for long */
+  /** @param report gets `locked` and `lost` */
   async claim(
     claim: SavingOrder & { readonly kind: 'claim' },
-    lost: (reason: string) => void,
+    report: (report: SavingReport) => void,
   ): Promise<SavingOrder & { readonly kind: 'ready' }> {
-    const problem = await take(claim)
-    if (problem === undefined) this.#timer = keepRenewing(() => renew(claim, lost))
+    const problem = await take(claim, report, () => this.#isClosed)
+    // The lock may have come into being after its release.
+    if (this.#release !== undefined) releaseState(this.#release)
+    else if (problem === undefined && !this.#isClosed) this.#timer = keepRenewing(() => renew(claim, report))
     return { kind: 'ready', latest: claim.latest, problem }
   }
 
@@ -60,16 +70,14 @@ export class StateLock {
     return this.#timer !== undefined
   }
 
-  /** Renews the lock no longer. It stays, because another run of the job may follow. */
+  /** Waits for the lock no longer, and renews it no longer. It stays, because another run of the job may follow. */
   close(): void {
+    this.#isClosed = true
     clearInterval(this.#timer)
   }
 }
 
-/**
- * Renews a lock until the timer is cleared, never twice at once. A shared file system may stall, so `renewOnce` must not block. Else an
- * agent would send no heartbeats, and the server of a pool would answer nobody.
- */
+/** Renews a lock until the timer is cleared, never twice at once. `renewOnce` must not block. */
 export function keepRenewing(renewOnce: () => Promise<void>): NodeJS.Timeout {
   let underWay: Promise<unknown> | undefined
   return setInterval(() => {
@@ -81,38 +89,50 @@ export function keepRenewing(renewOnce: () => Promise<void>): NodeJS.Timeout {
 }
 
 /** Resolves when the directory is this job's, or with the reason why it is not. */
-async function take({ directory, owner }: StateOwner): Promise<string | undefined> {
+async function take(
+  { directory, owner }: StateOwner,
+  report: (report: SavingReport) => void,
+  isGivenUp: () => boolean,
+): Promise<string | undefined> {
   const path = join(directory, 'lock')
-  const begun = performance.now()
   try {
-    makeDirectory(directory)
-    for (let watched = ''; ; await pause(PAUSE)) {
-      if (tryToCreate(path, textOf(owner))) return undefined
-      const text = readText(path)
+    await makeDirectories(directory)
+    let begun: number | undefined
+    for (let watched = ''; !isGivenUp(); await pause(PAUSE)) {
+      if (await isCreated(promises.writeFile(path, textOf(owner), { flag: 'wx' }))) return undefined
+      const asked = performance.now()
+      const text = await promises.readFile(path, 'utf8').catch(() => '')
+      // A stall of the file system before the first look, or during the last one, says nothing about the other job.
+      begun ??= performance.now()
       // The agent of another host has made it, or that of an earlier run.
       if (text.startsWith(owner)) return undefined
       const { name, isAlive } = ownerOf(text)
+      if (isAlive === undefined && watched === '' && text !== '')
+        report({ kind: 'locked', owner: name, seconds: EXPIRY / 1000 })
       watched ||= text
       if (isAlive === true || (text !== watched && text !== ''))
         return `${directory} is in use by ${name}: wait for its end, or give this job a directory of its own`
-      if (isAlive === undefined && performance.now() - begun < EXPIRY) continue
+      if (isAlive === undefined && asked - begun < EXPIRY) continue
       // Another job may do the same at this moment, so the next look decides.
       const own = `${path}-${randomUUID()}`
-      writeFileSync(own, textOf(owner))
-      renameSync(own, path)
+      await promises.writeFile(own, textOf(owner))
+      await promises.rename(own, path)
     }
+    return 'the job has ended'
   } catch (error) {
     return `cannot write to ${directory}: ${(error as Error).message}`
   }
 }
 
-async function renew({ directory, owner }: StateOwner, lost: (reason: string) => void): Promise<void> {
+async function renew({ directory, owner }: StateOwner, report: (report: SavingReport) => void): Promise<void> {
   const path = join(directory, 'lock')
   const text = await promises.readFile(path, 'utf8')
   // A text of the same length can be written even if the disk is full.
   if (text.startsWith(owner)) await promises.writeFile(path, textOf(owner), { flag: 'r+' })
-  else if (text !== '')
-    lost(`${ownerOf(text).name} has taken ${directory}, because this job had not used it for ${EXPIRY / 1000} s`)
+  else if (text !== '') {
+    const reason = `${ownerOf(text).name} has taken ${directory}, because this job had not used it for ${EXPIRY / 1000} s`
+    report({ kind: 'lost', reason })
+  }
 }
 
 /** Lets other jobs have the directory, unless one has taken it already. */
@@ -137,9 +157,17 @@ function ownerOf(text: string): { readonly name: string; readonly isAlive: boole
   return { name, isAlive: host === hostIdentity() ? isAlive : undefined }
 }
 
-function tryToCreate(path: string, text: string): boolean {
+/** As `makeDirectory` of directories.ts, which blocks. */
+async function makeDirectories(path: string): Promise<void> {
+  if (await promises.stat(path).catch(() => false)) return
+  if (dirname(path) !== path) await makeDirectories(dirname(path))
+  await isCreated(promises.mkdir(path))
+}
+
+/** False if the file or directory was there already. */
+async function isCreated(creation: Promise<unknown>): Promise<boolean> {
   try {
-    writeFileSync(path, text, { flag: 'wx' })
+    await creation
     return true
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === 'EEXIST') return false

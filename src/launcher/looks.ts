@@ -93,7 +93,8 @@ export class Looks {
   #moves = false
   #timer: NodeJS.Timeout | undefined
   #hasFailed = false
-  readonly #warned = new Set<string>()
+  /** The subjects of `sayOnce`. */
+  readonly #said = new Set<string>()
 
   constructor(options: LooksOptions) {
     this.#options = options
@@ -126,6 +127,13 @@ export class Looks {
         return post(rank, { kind: 'claim', directory: report.directory, owner: runs.owner, latest: runs.latest })
       case 'print':
         return say(report.text)
+      case 'waiting':
+        return this.#warnOfWait(rank, report.seconds)
+      case 'locked':
+        return this.#sayOnce(
+          'locked',
+          `${report.owner} has locked ${this.#directory}; this job waits up to ${report.seconds} s to see whether that one has ended`,
+        )
       case 'hopeless':
         return this.#giveUp(report.ranks)
       case 'signal':
@@ -349,11 +357,24 @@ export class Looks {
         differs > 0 &&
         `what is not in \`rows\` differs on ranks 0 and ${differs}: with another number of ranks, all get that of rank 0`,
     }
-    for (const [name, text] of Object.entries(warnings)) {
-      if (text === false || this.#warned.has(name)) continue
-      this.#warned.add(name)
-      this.#options.say(`warning: ${text}`)
-    }
+    for (const [name, text] of Object.entries(warnings)) if (text !== false) this.#sayOnce(name, `warning: ${text}`)
+  }
+
+  /** Warns only of the longest wait so far, because each save of a large state may be slow. */
+  #warnOfWait(rank: number, seconds: number): void {
+    const effect =
+      this.#phase === 'saving'
+        ? `the state before step ${this.#meeting} is not saved yet`
+        : 'the job cannot begin its steps'
+    this.#sayOnce(
+      `${seconds} s`,
+      `warning: rank ${rank} has waited ${seconds} s for the file system of ${this.#directory}, so ${effect}; if that lasts, choose another \`directory\``,
+    )
+  }
+
+  #sayOnce(subject: string, text: string): void {
+    if (!this.#said.has(subject)) this.#options.say(text)
+    this.#said.add(subject)
   }
 
   /** To all ranks that are in the loop. */

@@ -26,6 +26,10 @@ export type SavingReport =
   | { readonly kind: 'behind' }
   /** A signal has come to this rank. */
   | { readonly kind: 'signal'; readonly signal: EndingSignal | 'SIGUSR1' }
+  /** This rank has waited so long for the directory, or for its part to reach the disk. */
+  | { readonly kind: 'waiting'; readonly seconds: number }
+  /** From an agent: it watches the lock of a job on another host, for at most so long. */
+  | { readonly kind: 'locked'; readonly owner: string; readonly seconds: number }
   /** From an agent: its host will soon end. */
   | { readonly kind: 'leaving' }
   /** From an agent: another job has taken the directory. */

@@ -102,13 +102,15 @@ function stateName(program: string, words: readonly string[]): string {
 const TURN = 20
 /** Seconds. Timers know no more. */
 const LONGEST_PAUSE = 2_000_000
+/** Seconds after which a rank first reports that it waits for the file system. */
+const LONG_WAIT = 30
 const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGUSR1'] as const
 const OVER = { done: true, value: undefined } as const
 
 /** This rank in one run of the job. */
 class ResumedLoop {
   readonly #options: CheckedOptions
-  readonly #thread = new WriterThread((reason) => this.#report({ kind: 'lost', reason }))
+  readonly #thread = new WriterThread((report) => this.#report(report))
   readonly #session = session.listen((order) => this.#obey(order))
   readonly #report = this.#session.isMember
     ? (report: SavingReport): void => session.say({ type: 'saving', report }, false)
@@ -170,7 +172,9 @@ class ResumedLoop {
     const parts = rows !== undefined && Object.keys(rows).length === 0 ? 1 : world.size
     const options = { ...command, run, rank: world.rank, parts, directory, rows, isLeader }
     // The agent may have to wait until the lock of another job expires.
-    const ready = isLeader ? await this.#session.during(this.#ask({ kind: 'resume', directory })) : undefined
+    const ready = isLeader
+      ? await this.#session.during(this.#watch(this.#ask({ kind: 'resume', directory })))
+      : undefined
     const { version, content } = await findOrigin(ranks, {
       ...options,
       ready: ready?.kind === 'ready' ? ready : undefined,
@@ -298,9 +302,24 @@ class ResumedLoop {
     const unreceived = this.#session
       .unreceived()
       .map(({ source, tag, messages }) => `${messages} from rank ${source} with tag ${tag}`)
-    this.#writing = (this.#storage as Storage)
-      .save(this.#state as object, version, this.#step)
-      .then((saved) => this.#report({ kind: 'saved', ...saved, unreceived }))
+    const saving = (this.#storage as Storage).save(this.#state as object, version, this.#step)
+    this.#writing = this.#watch(saving).then((saved) => this.#report({ kind: 'saved', ...saved, unreceived }))
+  }
+
+  /** Reports if the file system needs long for this work, and again whenever that time has doubled. */
+  #watch<T>(work: Promise<T>): Promise<T> {
+    const begun = performance.now()
+    let seconds = LONG_WAIT
+    let isDue = false
+    const timer = setInterval(() => {
+      // One tick later, because the work may have ended while the program computed.
+      if (isDue) {
+        this.#report({ kind: 'waiting', seconds })
+        seconds *= 2
+      }
+      isDue = performance.now() - begun >= seconds * 1000
+    }, 1000).unref()
+    return work.finally(() => clearInterval(timer))
   }
 }
 

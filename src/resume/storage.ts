@@ -4,7 +4,7 @@ import { rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { Worker } from 'node:worker_threads'
 import { ownFile } from '../package.ts'
-import type { Saved } from '../protocol/saving.ts'
+import type { Saved, SavingReport } from '../protocol/saving.ts'
 import { encodeHead, type Content, type Description } from './files.ts'
 import { takeSnapshot, type Rows } from './snapshot.ts'
 import { noteName, partName, type StatePart } from './versions.ts'
@@ -124,16 +124,16 @@ export class Storage {
 
 /** The worker thread of a rank. It keeps the process alive only while it works. */
 export class WriterThread {
-  readonly #onLost: (reason: string) => void
+  readonly #onReport: (report: SavingReport) => void
   #worker: Worker | undefined
   /** For the tasks under way. */
   readonly #answers: ((answer: WriterAnswer) => void)[] = []
   /** Resolves when all tasks are done. */
   idle: Promise<unknown> = Promise.resolve()
 
-  /** @param onLost see WriterAnswer */
-  constructor(onLost: (reason: string) => void) {
-    this.#onLost = onLost
+  /** @param onReport see WriterAnswer */
+  constructor(onReport: (report: SavingReport) => void) {
+    this.#onReport = onReport
   }
 
   run(task: WriterTask): Promise<WriterAnswer> {
@@ -150,7 +150,7 @@ export class WriterThread {
     const { href } = ownFile(import.meta.url, '../resume/writer.js')
     const worker = new Worker(`import(${JSON.stringify(href)})`, { eval: true })
     worker.on('message', (answer: WriterAnswer) => {
-      if (answer.lost !== undefined) return this.#onLost(answer.lost)
+      if (answer.report !== undefined) return this.#onReport(answer.report)
       this.#answers.shift()?.(answer)
       if (this.#answers.length === 0) worker.unref()
     })

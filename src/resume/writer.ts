@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { parentPort } from 'node:worker_threads'
 import { crc32 } from 'node:zlib'
 import { readOr } from '../errors.ts'
-import type { SavingOrder } from '../protocol/saving.ts'
+import type { SavingOrder, SavingReport } from '../protocol/saving.ts'
 import { DATA_CHECKSUM } from './files.ts'
 import { noteName, partName, unneeded, type StatePart } from './versions.ts'
 
@@ -28,12 +28,12 @@ export type WriterTask =
   /** Keep other jobs from a directory, because there is no agent for that. This thread renews the lock while the program computes. */
   | { readonly kind: 'claim'; readonly claim: SavingOrder & { readonly kind: 'claim' } }
 
-/** One answers each task. `lost` is sent besides, when another job has taken the directory. */
+/** One answers each task. `report` is sent besides, with news of the lock. */
 export interface WriterAnswer {
   readonly problem?: string | undefined
   /** Identifies the data. */
   readonly checksum?: number
-  readonly lost?: string
+  readonly report?: SavingReport
 }
 
 /** Bytes that are checked and written at a time. */
@@ -52,7 +52,7 @@ async function perform(task: WriterTask): Promise<WriterAnswer> {
       return {}
     case 'claim': {
       const { StateLock } = await import('../launcher/claims.ts')
-      return await new StateLock().claim(task.claim, (lost) => answer({ lost }))
+      return await new StateLock().claim(task.claim, (report) => answer({ report }))
     }
   }
 }

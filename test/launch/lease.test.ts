@@ -41,6 +41,11 @@ describe('the lease @more', function () {
     expect(await ended).to.include({ code: 0, stderr: '' })
   })
 
+  it('does not end while an agent takes the directory of a saved state', async () => {
+    const words = [...FAR, '-x', `STATE=${join(state, 'new.state')}`, program('resumed.mjs'), '10']
+    expect(await zmpirun(words, { env: slow('claim'), timeout: 50_000 })).to.include({ code: 0, stderr: '' })
+  })
+
   /** A job that saves state, and goes on until it is ended. */
   const endless = (): string[] => [...FAR, '-x', `STATE=${state}`, program('resumed.mjs'), '1000000', 'slow', '1000']
 

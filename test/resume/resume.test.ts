@@ -204,7 +204,23 @@ describe('a loop that goes on from saved state', () => {
     const { code, stderr } = await run(RESUMED, '10')
     expect(code, stderr).to.equal(0)
     expect(performance.now() - begun).to.be.greaterThan(19_000)
+    expect(stderr).to.match(/^zmpirun: process 1 on elsewhere has locked \S+; this job waits up to 20 s .*\n$/)
   }).timeout(60_000)
+
+  it('warns once if a save takes long, but not if a step does @more', async () => {
+    const env = { NODE_OPTIONS: `--require=${JSON.stringify(program('stalled-save.cjs'))}` }
+    const options = { cwd, env, timeout: 100_000 }
+    const stalled = new Run(['-n', '2', program('second-save.mjs'), 'stalled'], options)
+    const busy = new Run(['-n', '1', program('second-save.mjs'), 'busy', 'computes'], options)
+    await stalled.until(/has waited/)
+    writeFileSync(join(cwd, 'stalled', 'answers'), '')
+    const { code, stderr } = await stalled.ended
+    expect(stderr).to.match(
+      /^zmpirun: warning: rank \d has waited 30 s for the file system of \S+, so the state before step \d+ is not saved yet; .*\n$/,
+    )
+    expect(code).to.equal(0)
+    expect(await busy.ended).to.include({ code: 0, stderr: '' })
+  }).timeout(120_000)
 
   it('ends if another job has taken its directory @more', async () => {
     const job = new Run(['-n', '2', RESUMED, '100000', 'slow'], { cwd, timeout: 50_000 })

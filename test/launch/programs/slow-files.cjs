@@ -25,20 +25,28 @@ const WAYS = {
       return readFileSync(path, options)
     }
   },
-  /** A renewal of a state's lock stalls, however it is written. */
-  lock() {
-    const [{ writeFileSync }, { writeFile }] = [fs, fs.promises]
-    const isRenewal = (path, options) => String(path).endsWith('lock') && options?.flag === 'r+'
-    fs.writeFileSync = (path, text, options) => {
-      if (!isRenewal(path, options)) return writeFileSync(path, text, options)
-      block(MILLISECONDS)
-      writeFileSync(path, text, options)
-    }
-    fs.promises.writeFile = async (path, text, options) => {
-      if (isRenewal(path, options)) await pause(MILLISECONDS)
-      return writeFile(path, text, options)
-    }
+  /** The directory of a state and its lock are made slowly. */
+  claim() {
+    stall('mkdir', (path) => String(path).endsWith('.state'))
+    stall('writeFile', (path, _, options) => String(path).endsWith('lock') && options?.flag === 'wx')
   },
+  /** A renewal of that lock stalls. */
+  lock() {
+    stall('writeFile', (path, _, options) => String(path).endsWith('lock') && options?.flag === 'r+')
+  },
+}
+
+/** Delays some calls of a function of `node:fs`, whether they block or return a promise. */
+function stall(name, isMeant) {
+  const [blocking, promising] = [fs[`${name}Sync`], fs.promises[name]]
+  fs[`${name}Sync`] = (...values) => {
+    if (isMeant(...values)) block(MILLISECONDS)
+    return blocking(...values)
+  }
+  fs.promises[name] = async (...values) => {
+    if (isMeant(...values)) await pause(MILLISECONDS)
+    return promising(...values)
+  }
 }
 
 const name = process.env.ZMPI_TEST_SLOW
