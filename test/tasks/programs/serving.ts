@@ -112,16 +112,22 @@ const rules: Record<string, () => Promise<void>> = {
 
   async 'gives up a map, and its items alone for their time'() {
     await using pool = await start({ ranks: 1 })
-    const { wait, pid, spinIf } = pool.tasks
+    const { wait, pid, spinIf, hang } = pool.tasks
     const first = await pid()
-    deepEqual(await wait.map([60, 60, 60], { timeout: 100 }), [60, 60, 60])
+    const times = Array.from({ length: 6 }, () => 200)
+    deepEqual(await wait.map(times, { timeout: 1000 }), times)
     await rejects(spinIf.map([0, 0, 1, 0], { timeout: 50 }), { code: 'ERR_TIMEOUT' })
     const second = await pid()
     ok(second !== first)
     // An error ends a map, but not the task that runs.
     await rejects(wait.map([1, -1]), /less than 0/)
-    const signal = AbortSignal.timeout(50)
-    await rejects(wait.map([1, 1000], { signal }), { code: 'ERR_ABORTED', name: 'AbortError' })
+    const file = join(tmpdir(), 'item-begun')
+    const controller = new AbortController()
+    const map = hang.map([file, file], { signal: controller.signal })
+    await until(() => existsSync(file))
+    rmSync(file)
+    controller.abort()
+    await rejects(map, { code: 'ERR_ABORTED', name: 'AbortError' })
     ok((await pid()) !== second)
   },
 
