@@ -34,7 +34,7 @@ import { isStdinInheritable, isStdinReadable, receivesStdin } from './stdin.ts'
 /** Of a job that serves the program which has started it: the job does not keep the program alive. */
 export interface Servers extends Required<Pick<JobRequest, 'onRequest' | 'onLost'>>, Pick<JobRequest, 'replaced'> {
   /** @param directory the job's own, on this host */
-  readonly onJob?: (job: Pick<Job, 'kill'>, directory: string) => void
+  readonly onJob?: (job: Pick<Job, 'kill'>, directory: string, output: Pick<Output, 'shown'>) => void
 }
 
 export interface LaunchRequest extends Pick<JobRequest, 'onRecorded' | 'onBacklog' | 'stoppedAfter'> {
@@ -142,7 +142,7 @@ async function runJob(request: LaunchRequest, runs: JobRuns, listen: Listen): Pr
       { options, ranks, output, input, log, stoppedAfter, onRecorded, onBacklog, ...servers, runs },
       createAgent,
     )
-    servers?.onJob?.(job, directory)
+    servers?.onJob?.(job, directory, output)
     const result = await job.run()
     await reaper.killStragglers()
     return result

@@ -14,6 +14,7 @@ import { LAST_WORDS_MARKER } from '../protocol/environment.ts'
 import { makeDirectory } from '../directories.ts'
 import { UsageError } from './option-table.ts'
 import type { LaunchOptions } from './options.ts'
+import { within } from './processes.ts'
 
 export interface OutputTargets {
   readonly stdout: Writable
@@ -44,6 +45,9 @@ export interface BrokenOutput {
 /** Writes both streams of a single rank, so neither ends the other's line. */
 const ONLY_RANK = {}
 
+/** Milliseconds for which `shown` waits. The host of the rank may be lost, or nobody may read the output. */
+const LONGEST_WAIT = 5000
+
 export class Output {
   readonly #isShared: boolean
   readonly #style: OutputStyle
@@ -51,6 +55,10 @@ export class Output {
   readonly #sinks: Readonly<Record<StreamName, Sink>>
   readonly #filters = new Map<string, LastWordsFilter>()
   readonly #files: Promise<void>[] = []
+  /** For each rank: the bytes of both streams that were passed on. */
+  readonly #passed = new Map<number, number>()
+  /** Each is called once, when more bytes were passed on. */
+  readonly #onPassed: (() => void)[] = []
 
   constructor(targets: OutputTargets, style: OutputStyle, onBroken: (broken: BrokenOutput) => void) {
     this.#isShared = targets.shared
@@ -90,6 +98,8 @@ export class Output {
       for await (const bytes of readable as AsyncIterable<Buffer>) {
         const { shown, copied } = filter?.push(bytes) ?? { shown: bytes, copied: bytes }
         await pass(shown, copied)
+        this.#passed.set(rank, (this.#passed.get(rank) ?? 0) + bytes.length)
+        for (const resolve of this.#onPassed.splice(0)) resolve()
       }
     } catch {
       // A pipe that was destroyed or has failed has ended.
@@ -121,6 +131,15 @@ export class Output {
   /** Writes lines of the launcher itself to stderr, between those of the ranks. */
   notice(text: string): void {
     this.#sinks.stderr.write(this, Buffer.from(text.endsWith('\n') ? text : `${text}\n`))
+  }
+
+  /** Resolves when the whole lines within the first `bytes` of a rank are written, or after a long wait. */
+  async shown(rank: number, bytes: number): Promise<void> {
+    const wait = async (): Promise<void> => {
+      while ((this.#passed.get(rank) ?? 0) < bytes) await new Promise<void>((resolve) => this.#onPassed.push(resolve))
+      await this.drained()
+    }
+    await within(LONGEST_WAIT, wait())
   }
 
   async drained(): Promise<void> {

@@ -12,8 +12,11 @@ export type RankRequest =
       readonly path: string | undefined
       readonly context: number | undefined
     }
-  /** The function has ended. Answered when no rank waits for this one any more: all have ended it, or one has thrown. */
-  | { readonly type: 'done'; readonly reply: Item }
+  /**
+   * The function has ended. Answered when no rank waits for this one any more: all have ended it, or one has thrown. `printed`: all bytes
+   * that the rank has written to stdout and stderr, if they have grown.
+   */
+  | { readonly type: 'done'; readonly reply: Item; readonly printed?: number | undefined }
   /** Answered with the number of the next call that fails on a rank, later than this one. */
   | { readonly type: 'watch'; readonly call: number }
   /** The rank still runs a call that has failed. */

@@ -18,6 +18,7 @@ const state = {}
 let world = everybody
 /** The latest calls that have begun and ended on this rank. */
 let [begun, ended] = [0, 0]
+let printed = 0
 
 const ask = (request: RankRequest, isAwaited?: boolean) => session.ask(request, isAwaited)
 
@@ -84,6 +85,13 @@ async function outcomeOf({ work, values }: CallBody): Promise<Item> {
   }
 }
 
+/** See `printed` of RankRequest. A corked stream counts bytes that it still holds. */
+function countPrinted(): number | undefined {
+  const [before, { stdout, stderr }] = [printed, process]
+  printed = stdout.bytesWritten - stdout.writableLength + stderr.bytesWritten - stderr.writableLength
+  return printed > before ? printed : undefined
+}
+
 preloadMessagePack()
 onUncaught(rank, (reply) => session.tell({ type: 'uncaught', reply } satisfies RankRequest))
 // A function may have left operations that nobody awaits.
@@ -113,6 +121,6 @@ for (;;) {
   ended = begun
   // This rank waits for the others, which may wait for it.
   const site = { stack: `\n    at ${body.work.file}:${body.work.line}:1` }
-  await session.untilChanged('the end of run()', site, ask({ type: 'done', reply }))
+  await session.untilChanged('the end of run()', site, ask({ type: 'done', reply, printed: countPrinted() }))
   await world.free()
 }

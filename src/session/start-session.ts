@@ -5,6 +5,7 @@
 import { fileURLToPath } from 'node:url'
 import { MpiError } from '../errors.ts'
 import type { LaunchSettings } from '../launcher/index.ts'
+import type { Output } from '../launcher/output.ts'
 import { ownFile } from '../package.ts'
 import { preloadMessagePack } from '../wire/codec.ts'
 import { SessionCalls, type RankRequest } from './calls.ts'
@@ -48,9 +49,18 @@ export async function startSession(settings: SessionSettings = {}): Promise<Sess
   const calls = new SessionCalls()
   const closing = new AbortController()
   const own = { program: fileURLToPath(ownFile(import.meta.url, '../session/rank.js')), arguments: [] }
+  let output: Pick<Output, 'shown'> | undefined
+  /** Lines travel apart from results. A call waits for them, else they would appear in the next cell, or be lost by `process.exit`. */
+  let shown: Promise<void> | undefined
+  const onRequest = (rank: number, content: unknown, answer: (content: unknown) => void): boolean => {
+    const request = content as RankRequest
+    if (request.type === 'done' && request.printed !== undefined)
+      shown = Promise.all([shown, output?.shown(rank, request.printed)]).then(() => {})
+    return calls.receive(rank, request, answer)
+  }
   const over = launchServers(
     { output: 'inherit', ...given, ...own, signal: closing.signal },
-    { onRequest: (rank, content, answer) => calls.receive(rank, content as RankRequest, answer), onLost() {} },
+    { onJob: (_job, _directory, ofJob) => (output = ofJob), onRequest, onLost() {} },
   ).then(
     ({ error }) => calls.ended(error ?? new MpiError('ERR_RANK_EXITED', 'the ranks of the session have ended')),
     (error: unknown) => calls.fail(error),
@@ -73,6 +83,7 @@ export async function startSession(settings: SessionSettings = {}): Promise<Sess
     try {
       return (await calls.run(work, values, stack)) as never
     } finally {
+      await shown
       if (--waiting === 0) alive.unref()
     }
   }

@@ -222,6 +222,24 @@ describe('a session', function () {
     expect(String(first)).to.match(/^zmpi: the function of run\(\) at \S+:4 awaits a promise on rank 1, but nothing/)
   })
 
+  it('shows the lines of a call on other hosts before that call ends @more', async () => {
+    const program = `const { startSession } = await import('zmpi/session')
+      const ranks = await startSession({ ranks: 2, launcher: 'local', hosts: 'a,b', label: false })
+      for (let call = 0; call < 20; call++) {
+        await ranks.run(async ({ world }, call) => {
+          process.stdout.write('in\\n'.repeat(call % 2 === 0 ? 1 : 50_000))
+          await world.barrier()
+          if (call % 3 === 0) throw new Error('on purpose')
+        }, call).catch(() => {})
+        await new Promise((written) => process.stdout.write('after\\n', written))
+      }
+      process.exit(0)`
+    const words = ['--input-type=module', '--eval', program]
+    const output = await text(spawn(process.execPath, words, { cwd: ROOT, timeout: 50_000 }).stdout)
+    const lines = output.split('after\n').map((part) => part.length / 'in\n'.length)
+    expect(lines).to.deep.equal([...Array.from({ length: 20 }, (_, call) => (call % 2 === 0 ? 2 : 100_000)), 0])
+  })
+
   it('ends with a program that does not close it @more', async () => {
     const program = `
       const { startSession } = await import('zmpi/session')
@@ -274,7 +292,8 @@ describe('a session', function () {
       else child.stdin.write(`${cell}\n`)
     }
     expect(await warnings).to.equal('')
-    expect(output).to.include('[0] cell 0').and.to.include('[1] cell 1').and.to.include(`[ 'zmpi0', 'zmpi1' ]`)
+    expect(output).to.match(/> (\[(\d)\] cell \2\n){2}\[ undefined, undefined \]\n/)
+    expect(output).to.include(`[ 'zmpi0', 'zmpi1' ]`)
     expect(output).to.match(/missing is not defined: .* pass it as a value/)
     const pids = /pids (\d+),(\d+)/.exec(output)?.slice(1).map(Number) ?? []
     expect(pids).to.have.length(2)
