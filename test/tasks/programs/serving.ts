@@ -114,8 +114,8 @@ const rules: Record<string, () => Promise<void>> = {
     await using pool = await start({ ranks: 1 })
     const { wait, pid, spinIf, hang } = pool.tasks
     const first = await pid()
-    const times = Array.from({ length: 6 }, () => 200)
-    deepEqual(await wait.map(times, { timeout: 1000 }), times)
+    // Any two items together take longer than the limit.
+    deepEqual(await wait.map([800, 800, 800], { timeout: 1500 }), [800, 800, 800])
     await rejects(spinIf.map([0, 0, 1, 0], { timeout: 50 }), { code: 'ERR_TIMEOUT' })
     const second = await pid()
     ok(second !== first)
