@@ -240,6 +240,23 @@ describe('a session', function () {
     expect(lines).to.deep.equal([...Array.from({ length: 20 }, (_, call) => (call % 2 === 0 ? 2 : 100_000)), 0])
   })
 
+  it('waits 5 s for lines that its program holds back, and not for those that a rank holds back @more', async () => {
+    const program = `const { startSession } = await import('zmpi/session')
+      const ranks = await startSession({ ranks: 1 })
+      async function isSlow(work) {
+        const begun = performance.now()
+        await ranks.run(work)
+        return performance.now() - begun > 4500
+      }
+      const ofRank = await isSlow(() => (process.stdout.cork(), console.log('held')))
+      process.stdout.cork()
+      const ofProgram = await isSlow(() => process.stdout.uncork())
+      process.stdout.uncork()
+      console.log(ofRank, ofProgram)`
+    const child = spawn(process.execPath, ['--input-type=module', '--eval', program], { cwd: ROOT, timeout: 30_000 })
+    expect(await text(child.stdout)).to.equal('held\nfalse true\n')
+  })
+
   it('ends with a program that does not close it @more', async () => {
     const program = `
       const { startSession } = await import('zmpi/session')
