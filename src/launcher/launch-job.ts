@@ -34,7 +34,7 @@ import { isStdinInheritable, isStdinReadable, receivesStdin } from './stdin.ts'
 /** Of a job that serves the program which has started it: the job does not keep the program alive. */
 export interface Servers extends Required<Pick<JobRequest, 'onRequest' | 'onLost'>>, Pick<JobRequest, 'replaced'> {
   /** @param directory the job's own, on this host */
-  readonly onJob?: (job: Pick<Job, 'kill'>, directory: string, output: Pick<Output, 'shown'>) => void
+  readonly onJob?: (job: Pick<Job, 'kill'>, directory: string, output: Pick<Output, 'untilShown'>) => void
 }
 
 export interface LaunchRequest extends Pick<JobRequest, 'onRecorded' | 'onBacklog' | 'stoppedAfter'> {

@@ -45,7 +45,7 @@ export interface BrokenOutput {
 /** Writes both streams of a single rank, so neither ends the other's line. */
 const ONLY_RANK = {}
 
-/** Milliseconds for which `shown` waits. The host of the rank may be lost, or nobody may read the output. */
+/** Milliseconds for which `untilShown` waits. The host of the rank may be lost, or nobody may read the output. */
 const LONGEST_WAIT = 5000
 
 export class Output {
@@ -134,7 +134,7 @@ export class Output {
   }
 
   /** Resolves when the whole lines within the first `bytes` of a rank are written, or after a long wait. */
-  async shown(rank: number, bytes: number): Promise<void> {
+  async untilShown(rank: number, bytes: number): Promise<void> {
     const wait = async (): Promise<void> => {
       while ((this.#passed.get(rank) ?? 0) < bytes) await new Promise<void>((resolve) => this.#onPassed.push(resolve))
       await this.drained()

@@ -18,6 +18,7 @@ const state = {}
 let world = everybody
 /** The latest calls that have begun and ended on this rank. */
 let [begun, ended] = [0, 0]
+/** The bytes of stdout and stderr at the end of the latest call. */
 let printed = 0
 
 const ask = (request: RankRequest, isAwaited?: boolean) => session.ask(request, isAwaited)

@@ -49,13 +49,13 @@ export async function startSession(settings: SessionSettings = {}): Promise<Sess
   const calls = new SessionCalls()
   const closing = new AbortController()
   const own = { program: fileURLToPath(ownFile(import.meta.url, '../session/rank.js')), arguments: [] }
-  let output: Pick<Output, 'shown'> | undefined
+  let output: Pick<Output, 'untilShown'> | undefined
   /** Lines travel apart from results. A call waits for them, else they would appear in the next cell, or be lost by `process.exit`. */
   let shown: Promise<void> | undefined
   const onRequest = (rank: number, content: unknown, answer: (content: unknown) => void): boolean => {
     const request = content as RankRequest
     if (request.type === 'done' && request.printed !== undefined)
-      shown = Promise.all([shown, output?.shown(rank, request.printed)]).then(() => {})
+      shown = Promise.all([shown, output?.untilShown(rank, request.printed)]).then(() => {})
     return calls.receive(rank, request, answer)
   }
   const over = launchServers(
