@@ -8,8 +8,10 @@ import { once } from 'node:events'
 import { closeSync, constants, fstatSync, openSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { Socket, connect } from 'node:net'
 import { networkInterfaces } from 'node:os'
+import { dirname } from 'node:path'
 import { createInterface } from 'node:readline'
 import type { AddressMeeting, Engine, Meeting, PmiPort, RankPlace, Secret } from '../../bootstrap/engine.ts'
+import { readOr } from '../../errors.ts'
 import { pause } from '../../globals.ts'
 import type { Protection } from '../../transport/zeromq/keys.ts'
 import { createKeys } from '../../transport/zeromq/sockets.ts'
@@ -98,7 +100,7 @@ function inFile({ path, isLocal }: Meeting & { readonly kind: 'file' }, wanted: 
       const draft = `${path}.${randomBytes(6).toString('hex')}`
       reaper = new Reaper(path, 'file')
       try {
-        writeFileSync(draft, JSON.stringify(address), { mode: 0o600, flag: 'wx' })
+        writePrivately(draft, JSON.stringify(address))
         // In place of what another job may have left. Where somebody else has taken the name, this fails.
         renameSync(draft, path)
       } catch (error) {
@@ -107,11 +109,11 @@ function inFile({ path, isLocal }: Meeting & { readonly kind: 'file' }, wanted: 
       }
     },
     async find() {
+      // NFS remembers for up to a minute that the file was missing, unless its directory is opened.
+      readOr(undefined, () => closeSync(openSync(dirname(path), constants.O_RDONLY | constants.O_DIRECTORY)))
       const fd = openSync(path, constants.O_RDONLY | constants.O_NOFOLLOW)
       try {
-        const { uid, mode } = fstatSync(fd)
-        if (uid !== process.getuid?.() || (mode & EVERYBODY_ELSE) !== 0)
-          throw new Error(`${path} belongs to somebody else`)
+        if (!isPrivate(fd)) throw new Error(`${path} belongs to somebody else`)
         return JSON.parse(readFileSync(fd, 'utf8')) as CoordinatorAddress
       } finally {
         closeSync(fd)
@@ -120,6 +122,25 @@ function inFile({ path, isLocal }: Meeting & { readonly kind: 'file' }, wanted: 
     async close() {
       reaper?.close()
     },
+  }
+}
+
+function isPrivate(fd: number): boolean {
+  const { uid, mode } = fstatSync(fd)
+  return uid === process.getuid?.() && (mode & EVERYBODY_ELSE) === 0
+}
+
+/** Writes a new file. With SMB, the mount decides who owns and reads a file. NFS gives the files of root to nobody. */
+function writePrivately(path: string, text: string): void {
+  const fd = openSync(path, 'wx', 0o600)
+  try {
+    if (!isPrivate(fd))
+      throw new Error(
+        'this file system gives it another owner, or lets other users read it; choose another one, or a port: ZMPI_RENDEZVOUS=host:port',
+      )
+    writeFileSync(fd, text)
+  } finally {
+    closeSync(fd)
   }
 }
 
