@@ -1,8 +1,9 @@
 /** `writeArray` and `readArray`: one array in a `.npy` file of NumPy, of which every rank has a block. */
 import { constants } from 'node:fs'
-import { open, realpath, rename, rm, stat, type FileHandle } from 'node:fs/promises'
+import { open, realpath, rename, rm, stat, statfs, type FileHandle } from 'node:fs/promises'
 import { resolve as resolvePath } from 'node:path'
 import { fileURLToPath } from 'node:url'
+import { crc32 } from 'node:zlib'
 import { checkIntegers, refusal } from '../errors.ts'
 import { pause } from '../globals.ts'
 import { balancedBlock, hostName, world, type Communicator, type Part, type TypedArray } from '../index.ts'
@@ -78,17 +79,23 @@ async function writeBlock(
   const header = npy.formatHeader(npy.codeOf(layout.type), layout.whole)
   const size = header.length + npy.elementCount(layout.whole) * layout.type.BYTES_PER_ELEMENT
   const file = await fromRoot(own, () => createPart(namesOf(path).given, header, size))
+  const hosts = all.map((each) => each.host)
+  const hasSeveralHosts = new Set(hosts).size > 1
+  let samples: readonly Sample[]
   try {
-    await agree(own, writeStretch(file, header.length, elementsOf(block), layout, own))
-    await fromRoot(own, () => rename(file.part, file.path))
+    const writing = writeStretch(file, header.length, elementsOf(block), layout, own, hasSeveralHosts)
+    samples = (await agree(own, writing)).flat()
+    await fromRoot(own, async () => {
+      if (hasSeveralHosts) await untilWhole(file, samples)
+      await rename(file.part, file.path)
+    })
   } catch (error) {
     await rm(file.part, { force: true })
     throw error
   }
   // On a shared file system, other hosts may still remember the old directory. One rank of each looks.
-  const hosts = all.map((each) => each.host)
   const isLooking = host !== hosts[0] && hosts.indexOf(host) === own.rank
-  if (new Set(hosts).size > 1) await agree(own, isLooking ? untilVisible(file) : Promise.resolve())
+  if (hasSeveralHosts) await agree(own, isLooking ? untilVisible(file, samples) : Promise.resolve())
 }
 
 /** The latest call on each communicator. The next one waits for it, because both may write the same file. */
@@ -136,7 +143,7 @@ function checkLengths(name: string, values: readonly number[], dimensions: numbe
     throw new RangeError(`${name} has ${values.length} numbers; legal: ${dimensions}, one for each dimension`)
 }
 
-/** A file that gets its name later. Other hosts know it by its inode. */
+/** A file that gets its name later. */
 type PartFile = Awaited<ReturnType<typeof createPart>>
 
 async function createPart(given: string, header: Buffer, size: number) {
@@ -159,20 +166,114 @@ async function createPart(given: string, header: Buffer, size: number) {
   }
 }
 
-/** Milliseconds for which another host may remember the old directory. */
+/** Some bytes that a rank has written, by their checksum. */
+interface Sample {
+  readonly position: number
+  readonly length: number
+  readonly checksum: number
+}
+
+/** As many zeros as a sample may have bytes. */
+const ZEROS = Buffer.alloc(4096)
+
+/** Takes samples of what one rank writes. It leaves zeros out, because a write that is lost leaves zeros, too. */
+class Samples {
+  /** The first and the last sample. A neighbour that overwrites this rank's stretch does so from one of its ends. */
+  readonly ends: Sample[] = []
+
+  /** @param position of the first piece, behind all earlier pieces */
+  add(pieces: readonly Uint8Array[], position: number): void {
+    let last: readonly [position: number, bytes: Uint8Array] | undefined
+    for (const piece of pieces) {
+      for (let at = 0; at < piece.length; at += ZEROS.length) {
+        const bytes = piece.subarray(at, at + ZEROS.length)
+        if (ZEROS.compare(bytes, 0, bytes.length, 0, bytes.length) === 0) continue
+        last = [position + at, bytes]
+        this.ends[0] ??= sampleOf(...last)
+      }
+      position += piece.length
+    }
+    if (last !== undefined) this.ends[1] = sampleOf(...last)
+  }
+}
+
+function sampleOf(position: number, bytes: Uint8Array): Sample {
+  return { position, length: bytes.length, checksum: crc32(bytes) }
+}
+
+async function hasSamples(file: FileHandle, samples: readonly Sample[]): Promise<boolean> {
+  for (const { position, length, checksum } of samples) {
+    const bytes = Buffer.alloc(length)
+    await file.read(bytes, 0, length, position)
+    if (crc32(bytes) !== checksum) return false
+  }
+  return true
+}
+
+/** Milliseconds for which a host may remember an old directory or file. */
 const MOST_WAIT = 60_000
+/** The same for SMB and FUSE: twice their default. */
+const SHORT_WAIT = 2000
 const NOT_SHARED = 'legal: a path on a file system that all hosts share'
 
-async function untilVisible({ path, inode }: PartFile): Promise<void> {
-  for (const end = performance.now() + MOST_WAIT; ; await pause(50)) {
-    // NFS asks the server only when a file is opened.
-    const file = await open(path).catch(() => undefined)
-    const found = await file?.stat({ bigint: true })
-    await file?.close()
-    if (found?.ino === inode) return
-    if (performance.now() > end)
-      throw new Error(`${hostName()} does not see the new ${path} after ${MOST_WAIT / 1000} s; ${NOT_SHARED}`)
+/** Tries until an attempt succeeds. After so many milliseconds, the next error counts. */
+async function within<T>(milliseconds: number, attempt: () => Promise<T>): Promise<T> {
+  for (const end = performance.now() + milliseconds; ; await pause(50)) {
+    const isLast = performance.now() >= end
+    try {
+      return await attempt()
+    } catch (error) {
+      if (isLast) throw error
+    }
   }
+}
+
+/** A host may still remember the file that had this name in the last call. */
+function openPart({ part, size }: PartFile, patience: number): Promise<FileHandle> {
+  return within(patience, async () => {
+    // Only a call that may create the file makes NFS ask the server for it.
+    const file = await open(part, constants.O_RDWR | constants.O_CREAT)
+    try {
+      if ((await file.stat()).size === size) return file
+      throw new Error(`${hostName()} has another ${part} than rank 0; ${NOT_SHARED}`)
+    } catch (error) {
+      await file.close()
+      throw error
+    }
+  })
+}
+
+/** In a mounted bucket, each host uploads its own copy of a file. The last one replaces what the others have written. */
+function untilWhole({ part }: PartFile, samples: readonly Sample[]): Promise<void> {
+  return within(MOST_WAIT, async () => {
+    // NFS asks the server only when a file is opened.
+    const file = await open(part)
+    if (await hasSamples(file, samples).finally(() => file.close())) return
+    throw new Error(
+      `${part} still lacks what some hosts have written after ${MOST_WAIT / 1000} s; legal: a file system such as NFS, where several hosts can write one file; in a mounted bucket, write a file for each rank`,
+    )
+  })
+}
+
+/** The type of NFS in `statfs` of Linux. */
+const NFS = 0x6969
+
+/** Knows the new file by its inode. With sshfs and the like, each host numbers the files itself, so the samples decide there. */
+function untilVisible({ path, size, inode }: PartFile, samples: readonly Sample[]): Promise<void> {
+  const begun = performance.now()
+  const isNew = async (file: FileHandle): Promise<boolean> => {
+    const found = await file.stat({ bigint: true })
+    if (found.size !== BigInt(size)) return false
+    if (found.ino === inode) return true
+    // The old file may have the same samples.
+    if (performance.now() - begun < SHORT_WAIT || (await statfs(path)).type === NFS) return false
+    return await hasSamples(file, samples)
+  }
+  return within(MOST_WAIT, async () => {
+    const file = await open(path).catch(() => undefined)
+    if (file === undefined || !(await isNew(file).finally(() => file.close())))
+      throw new Error(`${hostName()} does not see the new ${path} after ${MOST_WAIT / 1000} s; ${NOT_SHARED}`)
+  })
 }
 
 /** Bytes that all ranks together write at a time, and the most of one rank. */
@@ -180,15 +281,16 @@ const [ROUND, MOST_WINDOW] = [64 * 1024 * 1024, 4 * 1024 * 1024]
 
 /**
  * Writes this rank's stretch of the file, from front to back. In each round, a rank writes a window of its stretch. The others send it
- * the elements that belong there.
+ * the elements that belong there. On several hosts, it resolves with samples of the stretch.
  */
 async function writeStretch(
-  { part, size }: PartFile,
+  target: PartFile,
   begin: number,
   { array, offset, shape, strides }: BlockElements,
   { type: Type, whole, places }: npy.Layout,
   own: Communicator,
-): Promise<void> {
+  hasSeveralHosts: boolean,
+): Promise<readonly Sample[]> {
   const bytes = Type.BYTES_PER_ELEMENT
   const elements = npy.elementCount(whole)
   const starts = npy.divide(own.size, elements, begin, bytes)
@@ -211,10 +313,8 @@ async function writeStretch(
   let failure: { readonly error: unknown } | undefined
   const attempt = <T>(step: Promise<T>): Promise<T | undefined> =>
     step.catch((error: unknown) => void (failure ??= { error }))
-  // Only a call that may create the file makes NFS ask the server for it.
-  const file = await attempt(open(part, constants.O_RDWR | constants.O_CREAT))
-  if (file !== undefined && (await file.stat()).size !== size)
-    failure = { error: new Error(`${hostName()} has another ${part} than rank 0; ${NOT_SHARED}`) }
+  const file = await attempt(openPart(target, hasSeveralHosts ? 2 * SHORT_WAIT : 0))
+  const samples = new Samples()
   let sends: Promise<unknown>[] = []
   for (let round = 0; ranks.some((rank) => windowOf(rank, round).first < (starts[rank + 1] as number)); round++) {
     // A rank need not wait until the others have what it sends, but it is at most one round ahead.
@@ -234,12 +334,14 @@ async function writeStretch(
     await Promise.all(transfers)
     const { first, end } = windowOf(own.rank, round)
     if (file === undefined || failure !== undefined || pieces.length === 0) continue
-    const values = npy.inOrder(pieces, first, go.subarray(0, end - first))
-    await attempt(writeAll(file, values.map(bytesOf), begin + first * bytes))
+    const values = npy.inOrder(pieces, first, go.subarray(0, end - first)).map(bytesOf)
+    if (hasSeveralHosts) samples.add(values, begin + first * bytes)
+    await attempt(writeAll(file, values, begin + first * bytes))
   }
   await Promise.all(sends)
   await file?.close()
   if (failure !== undefined) throw failure.error
+  return samples.ends
 }
 
 async function writeAll(file: FileHandle, pieces: readonly Uint8Array[], position: number): Promise<void> {
