@@ -1,5 +1,5 @@
-/** Makes directories, and finds the one for what zmpi can make again. */
-import { existsSync, mkdirSync, statSync } from 'node:fs'
+/** Makes and refreshes directories, and finds the one for what zmpi can make again. */
+import { closeSync, constants, existsSync, mkdirSync, openSync, statSync } from 'node:fs'
 import { homedir } from 'node:os'
 import { dirname, isAbsolute, join } from 'node:path'
 
@@ -15,6 +15,16 @@ export function makeDirectory(path: string, mode?: number): void {
   } catch (error) {
     // Another process may have made it meanwhile.
     if (!existsSync(path)) throw error
+  }
+}
+
+/** NFS remembers for up to a minute that a file was missing. It asks its server again when the file's directory is opened. */
+export function refreshDirectoryOf(path: string | URL): void {
+  try {
+    const directory = path instanceof URL ? new URL('.', path) : dirname(path)
+    closeSync(openSync(directory, constants.O_RDONLY | constants.O_DIRECTORY))
+  } catch {
+    // The use of the file says what is wrong.
   }
 }
 

@@ -4,8 +4,8 @@ import { open, realpath, rename, rm, stat, statfs, type FileHandle } from 'node:
 import { resolve as resolvePath } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { crc32 } from 'node:zlib'
+import { refreshDirectoryOf } from '../directories.ts'
 import { checkIntegers, refusal } from '../errors.ts'
-import { pause } from '../globals.ts'
 import { balancedBlock, hostName, world, type Communicator, type Part, type TypedArray } from '../index.ts'
 import type { TypedArrayConstructor } from '../tasks/shared.ts'
 import { agree, fromRoot } from '../together.ts'
@@ -14,6 +14,7 @@ import { inHugePages } from '../wire/new-memory.ts'
 import { bytesOf, isTypedArray, TYPED_ARRAYS } from '../wire/types.ts'
 import { checkCall, onAllRanks } from './calls.ts'
 import * as npy from './npy.ts'
+import { retrying, SHORT_WAIT } from './stale.ts'
 
 export interface WriteArrayOptions {
   /** Where this rank's block begins in the whole array. @default the blocks one below the other, in rank order */
@@ -212,25 +213,11 @@ async function hasSamples(file: FileHandle, samples: readonly Sample[]): Promise
 
 /** Milliseconds for which a host may remember an old directory or file. */
 const MOST_WAIT = 60_000
-/** The same for SMB and FUSE: twice their default. */
-const SHORT_WAIT = 2000
 const NOT_SHARED = 'legal: a path on a file system that all hosts share'
-
-/** Tries until an attempt succeeds. After so many milliseconds, the next error counts. */
-async function within<T>(milliseconds: number, attempt: () => Promise<T>): Promise<T> {
-  for (const end = performance.now() + milliseconds; ; await pause(50)) {
-    const isLast = performance.now() >= end
-    try {
-      return await attempt()
-    } catch (error) {
-      if (isLast) throw error
-    }
-  }
-}
 
 /** A host may still remember the file that had this name in the last call. */
 function openPart({ part, size }: PartFile, patience: number): Promise<FileHandle> {
-  return within(patience, async () => {
+  return retrying(part, patience, async () => {
     // Only a call that may create the file makes NFS ask the server for it.
     const file = await open(part, constants.O_RDWR | constants.O_CREAT)
     try {
@@ -243,12 +230,20 @@ function openPart({ part, size }: PartFile, patience: number): Promise<FileHandl
   })
 }
 
+/** Opens a file for a test, because only that makes NFS ask its server. */
+async function passes(path: string, test: (file: FileHandle) => Promise<boolean>): Promise<boolean> {
+  const file = await open(path).catch(() => undefined)
+  try {
+    return file !== undefined && (await test(file))
+  } finally {
+    await file?.close()
+  }
+}
+
 /** In a mounted bucket, each host uploads its own copy of a file. The last one replaces what the others have written. */
 function untilWhole({ part }: PartFile, samples: readonly Sample[]): Promise<void> {
-  return within(MOST_WAIT, async () => {
-    // NFS asks the server only when a file is opened.
-    const file = await open(part)
-    if (await hasSamples(file, samples).finally(() => file.close())) return
+  return retrying(part, MOST_WAIT, async () => {
+    if (await passes(part, (file) => hasSamples(file, samples))) return
     throw new Error(
       `${part} still lacks what some hosts have written after ${MOST_WAIT / 1000} s; legal: a file system such as NFS, where several hosts can write one file; in a mounted bucket, write a file for each rank`,
     )
@@ -269,9 +264,8 @@ function untilVisible({ path, size, inode }: PartFile, samples: readonly Sample[
     if (performance.now() - begun < SHORT_WAIT || (await statfs(path)).type === NFS) return false
     return await hasSamples(file, samples)
   }
-  return within(MOST_WAIT, async () => {
-    const file = await open(path).catch(() => undefined)
-    if (file === undefined || !(await isNew(file).finally(() => file.close())))
+  return retrying(path, MOST_WAIT, async () => {
+    if (!(await passes(path, isNew)))
       throw new Error(`${hostName()} does not see the new ${path} after ${MOST_WAIT / 1000} s; ${NOT_SHARED}`)
   })
 }
@@ -313,7 +307,7 @@ async function writeStretch(
   let failure: { readonly error: unknown } | undefined
   const attempt = <T>(step: Promise<T>): Promise<T | undefined> =>
     step.catch((error: unknown) => void (failure ??= { error }))
-  const file = await attempt(openPart(target, hasSeveralHosts ? 2 * SHORT_WAIT : 0))
+  const file = await attempt(openPart(target, hasSeveralHosts ? SHORT_WAIT : 0))
   const samples = new Samples()
   let sends: Promise<unknown>[] = []
   for (let round = 0; ranks.some((rank) => windowOf(rank, round).first < (starts[rank + 1] as number)); round++) {
@@ -364,7 +358,11 @@ export async function readArray<A extends TypedArray>(
   checkCall('readArray(path', options, ['start', 'shape', 'type'], communicator)
   // The program may change its options after the call.
   const [{ type }, place] = [options, { start: copyOf(options.start), shape: copyOf(options.shape) }]
-  const file = await open(path)
+  const file = await open(path).catch(() => {
+    // Another host may just have made the file.
+    refreshDirectoryOf(path)
+    return open(path)
+  })
   try {
     const name = path instanceof URL ? fileURLToPath(path) : path
     const { size } = await file.stat()

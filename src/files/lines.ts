@@ -1,11 +1,13 @@
 /** Text files that all ranks read together, and `lines`. A line belongs to the rank in whose part of the bytes it begins. */
 import { constants, isUtf8 } from 'node:buffer'
-import { closeSync, fstatSync, openSync, readSync, statSync } from 'node:fs'
+import { closeSync, existsSync, fstatSync, openSync, readSync, statSync } from 'node:fs'
 import { open, type FileHandle } from 'node:fs/promises'
 import { crc32 } from 'node:zlib'
-import { world, type Communicator } from '../index.ts'
+import { refreshDirectoryOf } from '../directories.ts'
+import { hostName, world, type Communicator } from '../index.ts'
 import { agree, fromRoot } from '../together.ts'
 import { checkCall, onAllRanks } from './calls.ts'
+import { retrying, SHORT_WAIT } from './stale.ts'
 
 export interface LinesOptions {
   /** A name that `TextDecoder` knows, such as `latin1`, except UTF-16 and ISO-2022-JP. @default utf-8 */
@@ -115,6 +117,7 @@ interface Bounds {
   readonly begin: number
   readonly size: number
   readonly path: string
+  readonly host: string
   readonly inode: number
   /** See `digestOf`. */
   readonly digest: number
@@ -122,6 +125,8 @@ interface Bounds {
 
 /** Looks at the file within the call, not later. */
 async function lookAt(path: string | URL): Promise<Bounds> {
+  // Another host may just have made the file.
+  if (!existsSync(path)) refreshDirectoryOf(path)
   // To open a pipe could take for ever.
   if (!statSync(path).isFile()) throw irregular(path)
   const file = openSync(path, 'r')
@@ -133,7 +138,14 @@ async function lookAt(path: string | URL): Promise<Bounds> {
     const { size, ino: inode } = fstatSync(file)
     // The files in /proc have text, but no size.
     if (size === 0 && start !== '') throw irregular(path)
-    return { size, begin: start.startsWith('efbbbf') ? 3 : 0, path: String(path), inode, digest: digestOf(file, size) }
+    return {
+      size,
+      begin: start.startsWith('efbbbf') ? 3 : 0,
+      path: String(path),
+      host: hostName(),
+      inode,
+      digest: digestOf(file, size),
+    }
   } finally {
     closeSync(file)
   }
@@ -154,8 +166,13 @@ function digestOf(file: number, size: number): number {
   return add(add(0, 0), size - bytes.length)
 }
 
+/** Another host than that of rank 0 may need a moment to see the same. */
+function openAgain(path: string | URL, first: Bounds): Promise<FileHandle> {
+  return retrying(path, hostName() === first.host ? 0 : SHORT_WAIT, () => openSame(path, first))
+}
+
 /** Opens the file of rank 0, or a copy of it. In any other file, this rank would read a part and lose the rest. */
-async function openAgain(path: string | URL, first: Bounds): Promise<FileHandle> {
+async function openSame(path: string | URL, first: Bounds): Promise<FileHandle> {
   const file = await open(path)
   try {
     const { size, ino } = fstatSync(file.fd)

@@ -8,10 +8,9 @@ import { once } from 'node:events'
 import { closeSync, constants, fstatSync, openSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { Socket, connect } from 'node:net'
 import { networkInterfaces } from 'node:os'
-import { dirname } from 'node:path'
 import { createInterface } from 'node:readline'
 import type { AddressMeeting, Engine, Meeting, PmiPort, RankPlace, Secret } from '../../bootstrap/engine.ts'
-import { readOr } from '../../errors.ts'
+import { refreshDirectoryOf } from '../../directories.ts'
 import { pause } from '../../globals.ts'
 import type { Protection } from '../../transport/zeromq/keys.ts'
 import { createKeys } from '../../transport/zeromq/sockets.ts'
@@ -109,8 +108,7 @@ function inFile({ path, isLocal }: Meeting & { readonly kind: 'file' }, wanted: 
       }
     },
     async find() {
-      // NFS remembers for up to a minute that the file was missing, unless its directory is opened.
-      readOr(undefined, () => closeSync(openSync(dirname(path), constants.O_RDONLY | constants.O_DIRECTORY)))
+      refreshDirectoryOf(path)
       const fd = openSync(path, constants.O_RDONLY | constants.O_NOFOLLOW)
       try {
         if (!isPrivate(fd)) throw new Error(`${path} belongs to somebody else`)

@@ -1,10 +1,10 @@
 // Two ranks play two hosts, with own-host.cjs and skipping-clock.cjs. Rank 1 plays the faults of file systems that hosts share.
 import { deepEqual, ok, rejects } from 'node:assert/strict'
-import { copyFileSync, mkdtempSync, promises, readdirSync, rmSync } from 'node:fs'
+import fs, { copyFileSync, mkdtempSync, promises, readdirSync, rmSync, writeFileSync } from 'node:fs'
 import { syncBuiltinESMExports } from 'node:module'
 import { tmpdir } from 'node:os'
-import { join } from 'node:path'
-import { world } from 'zmpi'
+import { dirname, join } from 'node:path'
+import { self, world } from 'zmpi'
 
 const directory = await world.broadcast(world.rank === 0 ? mkdtempSync(join(tmpdir(), 'disks-')) : undefined)
 const [path, old] = [join(directory, 'field.npy'), join(directory, 'old.npy')]
@@ -14,6 +14,8 @@ interface Disk {
   readonly isNfs?: boolean
   /** So many calls of `open` still find the old file. */
   staleOpens?: number
+  /** The host takes all files for missing, until it opens their directory. */
+  missesFiles?: boolean
   /** So many calls of `open` fail for the file that is being written. */
   refusals?: number
   /** Whether the write with this number is lost, from 0 on. */
@@ -22,7 +24,18 @@ interface Disk {
 let disk: Disk = {}
 
 const { open } = promises
+const { existsSync, openSync, statSync } = fs
+const isMissed = (name: unknown): boolean =>
+  world.rank === 1 && disk.missesFiles === true && dirname(String(name)) === directory
 const { skip } = performance as unknown as { skip: (milliseconds: number) => void }
+Object.assign(fs, {
+  existsSync: (name: string) => !isMissed(name) && existsSync(name),
+  statSync: (name: string, options: never) => statSync(isMissed(name) ? `${name}.missing` : name, options),
+  openSync(...words: Parameters<typeof openSync>) {
+    if (words[0] === directory) disk.missesFiles = false
+    return openSync(...words)
+  },
+})
 Object.assign(promises, {
   statfs: () => Promise.resolve({ type: disk.isNfs === true ? 0x6969 : 0x6573_5546 }),
   async open(...[name, ...rest]: Parameters<typeof open>) {
@@ -30,6 +43,7 @@ Object.assign(promises, {
     skip(3000)
     if (world.rank === 0) return await open(name, ...rest)
     if (disk.refusals !== undefined && disk.refusals-- > 0) throw new Error('EINVAL')
+    if (isMissed(name)) throw new Error('ENOENT')
     const isStale = name === path && disk.staleOpens !== undefined && disk.staleOpens-- > 0
     const file = await open(isStale ? old : name, ...rest)
     const [stat, writev] = [file.stat.bind(file), file.writev.bind(file)]
@@ -43,7 +57,7 @@ Object.assign(promises, {
 })
 syncBuiltinESMExports()
 // It takes Node's functions when it is loaded.
-const { readArray, writeArray } = await import('zmpi/files')
+const { lines, readArray, writeArray } = await import('zmpi/files')
 
 /** Rank 1 writes its stretch in three calls. Both ends of a block are zero. */
 const LENGTH = 11 << 20
@@ -90,6 +104,19 @@ await expectBlock(changed)
 await prepare({ isNfs: true, staleOpens: Infinity })
 await rejects(writeArray(path, changed), /host-of-1 does not see the new .* after 60 s/)
 
+// A host that has looked for a file before it was there remembers that.
+const text = join(directory, 'text')
+if (world.rank === 0) writeFileSync(text, 'one\ntwo\n')
+await prepare({ missesFiles: true })
+await expectBlock(blockOf(1))
+for (const communicator of [world, self]) {
+  disk = { missesFiles: true }
+  const own: string[] = []
+  for await (const line of lines(text, communicator)) own.push(line)
+  deepEqual((await communicator.allgather(own)).flat(), ['one', 'two'])
+}
+
+await world.barrier()
 if (world.rank === 0) {
   rmSync(directory, { recursive: true })
   console.log('done')
