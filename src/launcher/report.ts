@@ -227,6 +227,7 @@ function afterBreak(reason: string, speaker: Speaker | undefined): string {
   if (NO_DESCRIPTOR.test(reason)) return FREE_DESCRIPTORS
   if (reason.includes('no memory for a message')) return 'give this rank more memory (ulimit -v), or send less at once'
   if (reason.endsWith('cleans temporary files')) return 'set TMPDIR to a directory that no such program cleans'
+  if (reason.includes('cannot listen at ipc:')) return 'set TMPDIR to a directory on a local disk'
   const option = speaker === 'zmpi' ? 'ZMPI_INTERFACE' : '--interface'
   return /^connection to rank \d+ on /.test(reason)
     ? `open the firewall between these hosts, or name another network that they share (${option})`

@@ -42,6 +42,14 @@ describe('the first failure', () => {
     if [ $ZMPI_RANK = 0 ]; then until [ -e "$ZMPI_JOB_DIR/deaf" ]; do sleep 0.01; done; exit 3; fi
     trap '' TERM; : > "$ZMPI_JOB_DIR/deaf"; while :; do sleep 0.1; done`
 
+  it('names TMPDIR if no socket can be made there @more', async () => {
+    const { code, stderr } = await zmpirun(['-n', '2', '--transport', 'zmq', program('no-socket.mjs')])
+    expect(code).to.equal(70)
+    expect(stderr)
+      .to.match(/cannot listen at ipc:\S+: \w/)
+      .and.include('next: set TMPDIR')
+  })
+
   it('leaves a handler of uncaught exceptions in peace @more', async () => {
     const { code, stderr } = await zmpirun(['-n', '1', program('survivor.mjs')])
     expect(code).to.equal(0)

@@ -329,7 +329,8 @@ export class ZeromqTransport implements Transport {
     try {
       this.address = this.#inbox.bindNow(bind)
     } catch (error) {
-      throw removalOf(dirname(bind)) ?? new Error(`cannot listen at ${bind}`, { cause: error })
+      const reason = `cannot listen at ${bind}: ${(error as Error).message}`
+      throw removalOf(dirname(bind)) ?? new Error(reason, { cause: error })
     }
     const native = loadNative()
     if (typeof native !== 'string') native.keepFreedMemory()
