@@ -3,6 +3,7 @@ import { deepEqual, equal, ok, rejects, throws } from 'node:assert/strict'
 import { setTimeout as pause } from 'node:timers/promises'
 import { isMpiError, Op, world } from 'zmpi'
 import { pool } from 'zmpi/pool'
+import { counter } from 'zmpi/shared'
 import { checkChangedArguments } from './changed-arguments.ts'
 
 class Bankrupt extends RangeError {
@@ -16,6 +17,7 @@ class Bankrupt extends RangeError {
 const fibonacci = (n: number): number => (n <= 2 ? 1 : fibonacci(n - 1) + fibonacci(n - 2))
 const numbers = (length: number): number[] => Array.from({ length }, (_, index) => index)
 
+const arrived = await counter()
 const tasks = {
   fibonacci,
   add: (a: number, b = 1) => a + b,
@@ -24,6 +26,11 @@ const tasks = {
   slow: async (milliseconds: number) => {
     await pause(milliseconds)
     return milliseconds
+  },
+  /** Ends when so many calls of it have begun. */
+  async meet(calls: number) {
+    await arrived.add()
+    while ((await arrived.get()) < calls) await pause(5)
   },
   next(n: number): number {
     return this.add(n)
@@ -70,7 +77,7 @@ await rejects(
 
 const remotes = await pool(tasks)
 equal(world.rank, 0)
-const { add, same, where, slow, grow, pay } = remotes
+const { add, same, where, slow, meet, grow, pay } = remotes
 
 // Calls and maps
 equal(await add(1, 2), 3)
@@ -102,9 +109,7 @@ deepEqual(await add.map(later()), numbers(201).slice(1))
 const servers = world.size === 1 ? [0] : numbers(world.size).slice(1)
 const places = await Promise.all(servers.map(() => [slow(30), where()]).flat())
 ok(places.length === 2 * servers.length)
-const parallel = performance.now()
-await Promise.all(servers.map(() => slow(300)))
-if (world.size > 2) ok(performance.now() - parallel < 300 * servers.length)
+await Promise.all(servers.map(() => meet(servers.length)))
 
 // Several maps at once do not mix
 const several = await Promise.all([1, 2, 3].map((n) => same.map(numbers(500).map((i) => [n, i]))))

@@ -38,6 +38,12 @@ export function hang(file: string): Promise<void> {
 export async function waitFor(file: string): Promise<void> {
   while (!existsSync(file)) await pause(5)
 }
+let arrived = 0
+/** Ends when so many calls of it have begun on this rank. */
+export async function meet(calls: number): Promise<void> {
+  arrived++
+  while (arrived < calls) await pause(5)
+}
 export const spinIf = (isEndless: number): void => {
   while (isEndless === 1);
 }

@@ -133,14 +133,12 @@ const rules: Record<string, () => Promise<void>> = {
 
   async 'runs several tasks on a rank'() {
     await using pool = await start({ ranks: 1, concurrency: 4, queueLimit: 1 })
-    const { wait, waitFor, hang, pid, compute } = pool.tasks
+    const { meet, waitFor, hang, pid, compute } = pool.tasks
     const first = await pid()
-    const asked = performance.now()
-    const calls = [1, 2, 3, 4, 5].map(() => wait(200))
+    const calls = [1, 2, 3, 4, 5].map(() => meet(4))
     deepEqual([pool.state.running, pool.state.waiting], [4, 1])
     await rejects(pid(), { code: 'ERR_BUSY' })
     await Promise.all(calls)
-    ok(performance.now() - asked < 800)
     // One place of four is lost: the rank goes on. With the second one it is replaced after its other tasks.
     const file = join(tmpdir(), 'enough')
     const other = waitFor(file)
