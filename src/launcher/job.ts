@@ -39,6 +39,8 @@ export interface JobRequest {
   readonly onRecorded?: ((rank: number, batch: Batch) => void) | undefined
   /** Tasks of a pool wait for ranks. Returns advice for the user, if there is any. */
   readonly onBacklog?: (() => string | undefined) | undefined
+  /** The ranks begin to save their state. Returns a warning for the user, if there is one. */
+  readonly onSaving?: (() => string | undefined) | undefined
   /** Answers requests of ranks. Those for counters, locks and queues go to the Keeper. */
   readonly onRequest?: RequestHandler
   /** A rank that may fail has done so. */
@@ -448,6 +450,8 @@ export class Job {
   }
 
   #createLooks(): Looks {
+    const warning = this.#runs.isAgain ? undefined : this.#request.onSaving?.()
+    if (warning !== undefined) this.#say(`warning: ${warning}`)
     return new Looks({
       size: this.#records.length,
       runs: this.#runs,

@@ -37,7 +37,7 @@ export interface Servers extends Required<Pick<JobRequest, 'onRequest' | 'onLost
   readonly onJob?: (job: Pick<Job, 'kill'>, directory: string, output: Pick<Output, 'untilShown'>) => void
 }
 
-export interface LaunchRequest extends Pick<JobRequest, 'onRecorded' | 'onBacklog' | 'stoppedAfter'> {
+export interface LaunchRequest extends Pick<JobRequest, 'onRecorded' | 'onBacklog' | 'onSaving' | 'stoppedAfter'> {
   readonly options: LaunchOptions
   readonly plan: Plan
   readonly environment: NodeJS.ProcessEnv
@@ -137,9 +137,9 @@ async function runJob(request: LaunchRequest, runs: JobRuns, listen: Listen): Pr
       here === started.length
         ? createLocal.bind(undefined, undefined)
         : await prepareFleet(request, facts, { createLocal, reaper, log, warn })
-    const { stoppedAfter, onRecorded, onBacklog } = request
+    const { stoppedAfter, onRecorded, onBacklog, onSaving } = request
     job = new Job(
-      { options, ranks, output, input, log, stoppedAfter, onRecorded, onBacklog, ...servers, runs },
+      { options, ranks, output, input, log, stoppedAfter, onRecorded, onBacklog, onSaving, ...servers, runs },
       createAgent,
     )
     servers?.onJob?.(job, directory, output)

@@ -10,6 +10,7 @@ import { parseCommandLine, type LaunchOptions } from './options.ts'
 import { processTargets, wantsColour } from './output.ts'
 import { planJob, type Plan } from './plan.ts'
 import { UsageError } from './option-table.ts'
+import { processStatusOf, readText } from './processes.ts'
 import { trimCodeCache } from './spawn.ts'
 
 const EXIT_TEXT_LOST = 1
@@ -58,6 +59,7 @@ async function run(argv: readonly string[]): Promise<number> {
   tell(map)
   const targets = processTargets()
   const onBacklog = () => (process.stderr.isTTY ? adviceOnCores(plan, machine.parallelism) : undefined)
+  const shell = shellOfNpm(environment)
   const request = {
     options,
     plan,
@@ -65,16 +67,67 @@ async function run(argv: readonly string[]): Promise<number> {
     targets,
     input: 'own' as const,
     onBacklog,
+    onSaving: () => warningOfNpm(shell, environment),
   }
   const isWatched = options.stats || options.watch || options.trace !== undefined
   const insight = isWatched ? new (await import('./insight.ts')).Insight(request) : undefined
-  const { exitCode } = await launchJob(
-    insight?.request ?? request,
-    (job) => void listenToSignals(job, () => process.exit(EXIT_INTERRUPTED)),
-  )
+  const { exitCode } = await launchJob(insight?.request ?? request, (job) => {
+    listenToSignals(job, () => process.exit(EXIT_INTERRUPTED))
+    if (shell !== undefined) endWithShell(shell)
+  })
   tell(insight?.finish() ?? '')
   trimCodeCache(environment)
   return exitCode === 0 && isTextLost ? EXIT_TEXT_LOST : exitCode
+}
+
+/**
+ * npx and npm run a command by `sh -c`. They pass SIGTERM on to that shell, and end when it has ended. Debian's shell dies of the
+ * signal, and leaves zmpirun running.
+ *
+ * Returns the number of that shell if it waits for this process. Only Linux tells that.
+ */
+function shellOfNpm({ npm_lifecycle_script: script }: NodeJS.ProcessEnv): number | undefined {
+  if (script === undefined) return undefined
+  const shell = process.ppid
+  const [, option, command = ''] = readText(`/proc/${shell}/cmdline`).split('\0')
+  const isInForeground = command.includes('zmpirun') && !/(?<![&<>])&(?!&)/.test(command)
+  return option === '-c' && command.startsWith(script) && isInForeground ? shell : undefined
+}
+
+/** Milliseconds from one look for the shell to the next. */
+const SHELL_INTERVAL = 250
+/** A shell that is still there at so many looks after a signal has not died of it. */
+const LOOKS_TO_DIE = 4
+
+/** Takes the end of the shell for SIGTERM, unless this process has got a signal too, as from a terminal. Then that one decides. */
+function endWithShell(shell: number): void {
+  let looksSinceSignal = Infinity
+  for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT', 'SIGUSR1', 'SIGUSR2'])
+    process.on(signal, () => (looksSinceSignal = 0))
+  let isGone = false
+  const timer = setInterval(() => {
+    if (isGone) {
+      clearInterval(timer)
+      if (looksSinceSignal >= LOOKS_TO_DIE) process.kill(process.pid, 'SIGTERM')
+    }
+    // A signal and the end of the shell are noticed in any order, so the next look decides.
+    isGone = process.ppid !== shell
+    if (!isGone) looksSinceSignal++
+  }, SHELL_INTERVAL).unref()
+}
+
+/** A container or a job of Slurm kills all its processes when its first one has ended. */
+function warningOfNpm(shell: number | undefined, { SLURM_TASK_PID }: NodeJS.ProcessEnv): string | undefined {
+  if (shell === undefined) return undefined
+  const npm = processStatusOf(shell).parent
+  const isOfSlurm = String(npm) === SLURM_TASK_PID
+  // Containers of a pod may share process 1. A command that somebody types by `kubectl exec` has no parent either.
+  const isOfContainer = npm === 1 || (processStatusOf(npm).parent === 0 && !process.stderr.isTTY)
+  if (!isOfSlurm && !isOfContainer) return undefined
+  return (
+    `at SIGTERM, npx or npm ends this ${isOfSlurm ? 'job of Slurm' : 'container'} before the state is saved, and the steps ` +
+    'since the last save are lost: start node_modules/.bin/zmpirun instead'
+  )
 }
 
 /** From here on, one more rank gains less than 15 %. */

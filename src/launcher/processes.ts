@@ -28,6 +28,8 @@ interface ProcessStatus {
   readonly state: string
   /** False for a zombie too: it has ended, and waits for its parent to ask how. */
   readonly isAlive: boolean
+  /** 0 if the parent is outside of this container. */
+  readonly parent: number
   readonly group: string
   /** `0` without a controlling terminal. */
   readonly terminal: string
@@ -51,11 +53,12 @@ export function startTimeOf(pid: number | 'self'): number | undefined {
 
 export function processStatusOf(pid: number | 'self'): ProcessStatus {
   const fields = fieldsOf(pid)
-  const [state = '', , group = '', , terminal = '0', foreground = ''] = fields
+  const [state = '', parent, group = '', , terminal = '0', foreground = ''] = fields
   const [memory = 0, code = 0, start = 0, end = 0] = [20, 23, 47, 48].map((index) => Number(fields[index]))
   return {
     state,
     isAlive: !['', 'Z', 'X'].includes(state),
+    parent: Number(parent),
     group,
     terminal,
     foreground,

@@ -1,4 +1,4 @@
-import { existsSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdirSync, readFileSync, readdirSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
@@ -71,14 +71,14 @@ describeRig('a job on three hosts that keeps its state', (rig) => {
 })
 
 describeSlurm('a job of Slurm that keeps its state', (rig) => {
-  it('goes on when it is queued again, by the script of docs/long-jobs.md', async () => {
+  it('saves at SIGUSR1, and goes on when it is queued again, by the script of docs/long-jobs.md', async () => {
     const project = join(rig.hosts.directory, 'project')
     const bin = join(project, 'node_modules', '.bin')
     mkdirSync(bin, { recursive: true })
     symlinkSync(zmpirun()[1] ?? '', join(bin, 'zmpirun'))
     const page = readFileSync(fileURLToPath(new URL('../../../docs/long-jobs.md', import.meta.url)), 'utf8')
     const [, script = ''] = /```sh\n(#!\/bin\/bash\n#SBATCH .*?)```/s.exec(page) ?? []
-    const ours = script.replace('--ntasks=64', '--ntasks=6').replace('sim.ts', `'${RESUMED}' 1500 slow 0.2`)
+    const ours = script.replace('--ntasks=64', '--ntasks=6').replace('sim.ts', `'${RESUMED}' 1500 slow 1000`)
     writeFileSync(join(project, 'job'), ours)
     const output = join(project, 'output')
     const sbatch = rig.command(['sbatch', '--parsable', '--chdir', project, '--output', output, join(project, 'job')])
@@ -86,6 +86,11 @@ describeSlurm('a job of Slurm that keeps its state', (rig) => {
     const job = sbatch.stdout.trim()
     const text = (): string => (existsSync(output) ? readFileSync(output, 'utf8') : '')
     while (!text().includes('step 100\n') && rig.slurm.isActive(job)) await pause(100)
+    // As before the time limit. The first version is that of step 0.
+    rig.slurm.ask('scancel', '--batch', '--signal=USR1', job)
+    const files = (): string[] => readdirSync(join(project, 'resumed.mjs_1500_slow_1000.state'))
+    while (!files().some((name) => /^2-.*complete$/.test(name)) && rig.slurm.isActive(job)) await pause(100)
+    expect(text()).not.to.match(/Debugger|result|warning: at SIGTERM/)
     rig.slurm.ask('scontrol', 'requeue', job)
     await rig.slurm.ended(job)
     const alone = rig.command(zmpirun('-n', '1', RESUMED, '1500'), { STATE: join(project, 'alone') })
