@@ -22,8 +22,9 @@ spec:
   completionMode: Indexed
   completions: 4
   parallelism: 4
-  # One rank that fails ends the job.
-  backoffLimit: 0
+  # If a rank fails, zmpi ends the others. With `backoffLimit: 0`, Kubernetes would delete their pods, and the report in
+  # the log of rank 0. For a program with zmpi/resume, this is the number of restarts. Needs Kubernetes 1.29.
+  backoffLimitPerIndex: 0
   template:
     spec:
       subdomain: ring

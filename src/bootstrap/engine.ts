@@ -54,6 +54,10 @@ export interface Engine {
   readonly meeting: Meeting
   /** Seconds in which all ranks should have come, if nothing else is said. */
   readonly patience: number
+  /** Why ranks may not have come, if this launcher has reasons of its own. */
+  readonly absence?: string | undefined
+  /** The launcher does not join the output of its hosts, so the report of rank 0 is in one log of several. */
+  readonly hasLogForEachHost?: boolean | undefined
 }
 
 export interface RankPlace {
@@ -106,11 +110,11 @@ export function detectEngine(surroundings: EngineSurroundings): Engine | undefin
   for (const recognize of [pmi, openMpi, prrte, torchrun, slurm, kubernetes]) {
     const found = recognize(surroundings)
     if (found === undefined) continue
-    const { name, place, job, patience, isLocal, localJob = job } = found
-    if (place?.size === 1) return undefined
-    const chosen = place === undefined ? undefined : given(surroundings)
-    const meeting = chosen ?? (isLocal ? fileOf(surroundings, `${name} ${localJob}`) : found.meeting())
-    return { name, place, job, patience, meeting }
+    const { isLocal, localJob = found.job, meeting: ofHosts, ...engine } = found
+    if (engine.place?.size === 1) return undefined
+    const chosen = engine.place === undefined ? undefined : given(surroundings)
+    const meeting = chosen ?? (isLocal ? fileOf(surroundings, `${engine.name} ${localJob}`) : ofHosts())
+    return { ...engine, meeting }
   }
   return undefined
 }
@@ -187,7 +191,8 @@ function torchrun({ environment }: EngineSurroundings): Found | undefined {
     const isWide = LOCAL_WORLD_SIZE !== undefined
     return { kind: 'address', host: MASTER_ADDR, port, ports: TORCH_PORTS, isWide, secret }
   }
-  return { name, place, job: run ?? '', localJob, patience: LATER, isLocal: LOCAL_WORLD_SIZE === WORLD_SIZE, meeting }
+  const isLocal = LOCAL_WORLD_SIZE === WORLD_SIZE
+  return { name, place, job: run ?? '', localJob, patience: LATER, hasLogForEachHost: true, isLocal, meeting }
 }
 
 function slurm({ environment, parent }: EngineSurroundings): Found | undefined {
@@ -235,7 +240,11 @@ function kubernetes({ environment, hostName, hosts }: EngineSurroundings): Found
     const remedy = named('give the Job a headless Service and spec.template.spec.subdomain')
     throw refusal(name, place, `the pods have no names in DNS; ${remedy}`)
   }
-  return { name, place, job: pod.replace(/-\d+$/, ''), patience: LATER, isLocal: false, meeting }
+  const job = pod.replace(/-\d+$/, '')
+  const absence =
+    `see their pods (kubectl get pods) and logs; the Job's completions and parallelism must be ${place.size}, as ZMPI_SIZE is, ` +
+    'and no network policy may keep the pods apart'
+  return { name, place, job, patience: LATER, absence, hasLogForEachHost: true, isLocal: false, meeting }
 }
 
 /** The meeting place that `ZMPI_RENDEZVOUS` names. It overrides all that a launcher says. */

@@ -181,6 +181,11 @@ export class Job {
     return exitStatus(this.#failure.first)
   }
 
+  /** Why the job ends early, if that is decided. */
+  get failure(): FailureCause | undefined {
+    return this.#failure.first
+  }
+
   report(): void {
     void this.#failure.observer
       // Ranks that keep state handle SIGINT themselves, so Node prints no stack for it.

@@ -18,7 +18,7 @@ import { version } from '../package.ts'
 import { createSegment } from '../transport/shared-memory/segment.ts'
 import { StateLock } from './claims.ts'
 import { Coordinator } from './direct/coordinator.ts'
-import { createRendezvous, type CoordinatorAddress, type Rendezvous } from './direct/rendezvous.ts'
+import { UnknownHost, createRendezvous, type CoordinatorAddress, type Rendezvous } from './direct/rendezvous.ts'
 import { ControlChannel } from './local-agent.ts'
 import { readDefaults, secondsOf } from './options.ts'
 import { hostIdentity, sendSignal, within } from './processes.ts'
@@ -40,6 +40,8 @@ const LONGEST_PAUSE = 1000
 const FIRST_NOTICE = 5000
 /** Milliseconds for an attempt: somebody who is not the coordinator may listen there, and say nothing. */
 const ATTEMPT = 15_000
+
+const CAUSES = 'it may have failed before (see what it printed), or a firewall keeps this process out'
 
 const environment = process.env
 const wanted = environment['ZMPI_INTERFACE'] || undefined
@@ -107,6 +109,9 @@ class AdoptedRank {
           onEntry()
           this.#enter(message.entry)
           break
+        case 'notice':
+          process.stderr.write(`zmpi: ${message.text}\n`)
+          break
         case 'tell':
           this.tell(...message.messages)
           break
@@ -160,6 +165,8 @@ class AdoptedRank {
 
 const rank = new AdoptedRank(Number(process.argv[2]))
 let coordinator: Coordinator | undefined
+/** Why the last search for rank 0 has failed. */
+let obstacle: unknown
 
 function refuse(reason: string): never {
   rank.tell({ type: 'refused', reason })
@@ -193,7 +200,7 @@ async function serve(engine: Engine): Promise<void> {
   log.debug({ place, meeting: engine.meeting.kind, uptime: process.uptime() }, 'proxy has begun')
   let running: Promise<number> | undefined
   if (place.rank === 0) {
-    coordinator = new Coordinator({ size: place.size, rendezvous, patience, lease, transport, logLevel })
+    coordinator = new Coordinator({ ...engine, size: place.size, rendezvous, patience, lease, transport, logLevel })
     await coordinator.open()
     running = coordinator.run()
   }
@@ -220,7 +227,8 @@ function giveNotice({ rank: own }: RankPlace, patience: number): () => void {
   let timer: NodeJS.Timeout | undefined
   const wait = (delay: number): void => {
     timer = setTimeout(() => {
-      const others = own === 0 ? coordinator?.missing : 'rank 0'
+      const first = obstacle instanceof UnknownHost ? `rank 0: ${obstacle.message}` : 'rank 0'
+      const others = own === 0 ? coordinator?.missing : first
       const time = `${Math.round((performance.now() - begun) / 1000)} s`
       const limit = `the limit is ${patience} s (ZMPI_START_TIMEOUT)`
       if (others !== undefined)
@@ -249,24 +257,24 @@ async function approach(
   log: Logger,
 ): Promise<Member> {
   const deadline = performance.now() + patience * 1000
-  let reason = 'it could not be found'
   for (let delay = FIRST_PAUSE; ; delay = Math.min(2 * delay, LONGEST_PAUSE)) {
     try {
       const found = await within(Math.max(0, deadline - performance.now()), rendezvous.find())
       if (found === undefined) throw new Error('not all ranks have come')
+      obstacle = undefined
       log.debug({ endpoints: found.endpoints }, 'looking for rank 0')
       const limit = Math.min(ATTEMPT, Math.max(0, deadline - performance.now()))
       return await tryEndpoints(found, limit, lease, place, rendezvous.token)
     } catch (error) {
       if (error instanceof CoordinatorRefusal) throw error
-      reason = error instanceof Error ? error.message : String(error)
+      obstacle = error
     }
+    const reason = obstacle instanceof Error ? obstacle.message : String(obstacle)
     log.debug({ reason }, 'not found yet')
-    if (performance.now() + delay > deadline)
-      throw new Error(
-        `rank 0, where the ranks meet, was not reached within ${patience} s: ${reason}; it may have failed before (see what it ` +
-          'printed), or a firewall keeps this process out',
-      )
+    if (performance.now() + delay > deadline) {
+      const causes = obstacle instanceof UnknownHost ? '' : `; ${CAUSES}`
+      throw new Error(`rank 0, where the ranks meet, was not reached within ${patience} s: ${reason}${causes}`)
+    }
     await pause(delay)
   }
 }

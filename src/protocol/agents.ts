@@ -131,6 +131,8 @@ export type Order =
   | { readonly type: 'share'; readonly path: string; readonly ranks: number; readonly job: number }
   /** All ranks have registered. If the entry has a segment, it is the memory that the proxy has opened. */
   | { readonly type: 'adopt'; readonly entry: Entry }
+  /** A line for the log of the proxy's host. */
+  | { readonly type: 'notice'; readonly text: string }
 
 /** From an agent to the launcher. */
 export type Report =

@@ -82,6 +82,20 @@ describe('ranks that know each other by variables @more', function () {
     rmSync(above, { recursive: true })
   })
 
+  it('are told what to check in Kubernetes if they do not meet', async () => {
+    // No name server is asked for a name with so long a part.
+    const unknown = `${'x'.repeat(64)}.ring.default.svc.cluster.local`
+    const [first, second] = await asRanks(2, RING, (rank) => ({
+      ...{ JOB_COMPLETION_INDEX: String(rank), ZMPI_SIZE: '2', ZMPI_START_TIMEOUT: '9', ...SECRET },
+      ZMPI_RENDEZVOUS: `${rank === 0 ? '127.0.0.1' : unknown}:${port}`,
+    }))
+    for (const when of ['has waited 5 s', 'within 9 s']) {
+      expect(first?.stderr).to.match(new RegExp(`${when}.*kubectl get pods.* parallelism must be 2`))
+      expect(second?.stderr).to.match(new RegExp(`${when}.* is not known .* a headless Service called ring `))
+    }
+    expect(second?.stderr).not.to.include('firewall')
+  })
+
   it('are told who has not come, and do not let in who has another secret', async () => {
     // Both take as long as ranks may need to start: at the same time.
     const limit = { ZMPI_START_TIMEOUT: '12' }

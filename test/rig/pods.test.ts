@@ -31,6 +31,15 @@ describeRig('pods', (rig) => {
     expect(await rig.hosts.leftovers()).to.deep.equal([])
   })
 
+  it('say in their own logs why they end, since that of rank 0 may be deleted', async () => {
+    const pods = [0, 1, 2].map((index) => pod(index, program('fail.mjs'), 'exit', '2'))
+    for (const { ended } of pods) await ended
+    const notice = /^zmpi: rank 1 on \S+ ends with its job: rank 2 exited with code 3; see the log of rank 0 on \S+$/m
+    expect(pods[1]?.stderr).to.match(notice)
+    expect(pods[0]?.stderr).not.to.include('ends with its job')
+    expect(await rig.hosts.leftovers()).to.deep.equal([])
+  })
+
   // Its proxy is killed with it. Without its last word, the others would wait for five minutes.
   it('learn that one has failed before it has communicated', async () => {
     const pods = [0, 1, 2].map((index) => pod(index, program('fail.mjs'), 'early', '2'))

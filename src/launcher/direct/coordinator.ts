@@ -6,6 +6,7 @@
  * and ends the job at the first failure.
  */
 import { randomBytes, randomInt } from 'node:crypto'
+import type { Engine } from '../../bootstrap/engine.ts'
 import { createLogger } from '../../logger.ts'
 import { version } from '../../package.ts'
 import { PROTOCOL, decode, type Order, type Registrant, type Report } from '../../protocol/agents.ts'
@@ -21,7 +22,7 @@ import { within } from '../processes.ts'
 import { anyPort, hostOf } from '../remote/addresses.ts'
 import { AgentConnections, type Listener } from '../remote/connection.ts'
 import { RemoteHost } from '../remote/remote-host.ts'
-import { describeEnd } from '../report.ts'
+import { describeEnd, jobError } from '../report.ts'
 import type { Rendezvous } from './rendezvous.ts'
 
 /** Milliseconds in which ranks that come too late are told why there is no job. */
@@ -29,7 +30,8 @@ const LATE = 5000
 
 const CAUSES = 'they may have failed before (see what they printed), or a firewall keeps them out'
 
-interface CoordinatorOptions extends Pick<RankEnvironment, 'size' | 'transport' | 'logLevel'> {
+interface CoordinatorOptions
+  extends Pick<RankEnvironment, 'size' | 'transport' | 'logLevel'>, Pick<Engine, 'absence' | 'hasLogForEachHost'> {
   readonly rendezvous: Rendezvous
   /** Seconds in which all ranks must have come. */
   readonly patience: number
@@ -84,11 +86,11 @@ export class Coordinator {
 
   /** Serves the job to its end. Resolves with its exit status. */
   async run(): Promise<number> {
-    const { patience, size, rendezvous } = this.#options
+    const { patience, size, rendezvous, absence = CAUSES } = this.#options
     const serving = this.#connections?.serve((name, frames) => this.#take(name, frames))
     const reason =
       (await this.#concluded(patience * 1000)) ??
-      `of ${size} ranks these have not come within ${patience} s: ${rangesText(this.#registration.missing)}; ${CAUSES}`
+      `of ${size} ranks these have not come within ${patience} s: ${rangesText(this.#registration.missing)}; ${absence}`
     this.#verdict = reason
     await rendezvous.close?.()
     let status = 1
@@ -105,8 +107,9 @@ export class Coordinator {
   /** Names the ranks that have not registered, and what may keep them. Undefined: all have registered. */
   get missing(): string | undefined {
     const { missing } = this.#registration
+    const { absence = CAUSES } = this.#options
     const endpoints = this.#listeners.map(({ endpoint }) => endpoint).join(' or ')
-    return missing.length === 0 ? undefined : `${ranksText(missing)} to reach it at ${endpoints}: ${CAUSES}`
+    return missing.length === 0 ? undefined : `${ranksText(missing)} to reach it at ${endpoints}: ${absence}`
   }
 
   /** The launcher wants the job to end. */
@@ -145,8 +148,11 @@ export class Coordinator {
 
   /** The proxies of all ranks as one agent, which starts nothing. */
   #createAgent(ranks: readonly RankStart[], entries: readonly Entry[], events: AgentEvents): Agent {
+    const running = new Set(ranks.keys())
+    let isExplained = this.#options.hasLogForEachHost !== true
     // A proxy is dismissed with its rank, because the launcher that has started the rank may wait for both.
     const onGone = (rank: number): void => {
+      running.delete(rank)
       events.onGone(rank)
       void this.#proxies[rank]?.close()
     }
@@ -167,6 +173,7 @@ export class Coordinator {
         else proxies[rank]?.tell(rank, messages)
       },
       signal: (signal) => {
+        if (!isExplained) isExplained = this.#explainEnd(running)
         for (const [rank, proxy] of proxies.entries()) {
           // A rank that can end by itself does so with the code of the job.
           if (signal !== 'SIGKILL') proxy.tell(rank, [{ type: 'stop', code: this.#running?.status ?? 1 }])
@@ -175,6 +182,26 @@ export class Coordinator {
       },
       close: () => Promise.all(proxies.map((proxy) => proxy.close())).then(() => {}),
     }
+  }
+
+  /**
+   * Tells one of the running ranks of each other host why the job ends. Rank 0 has the report, but Kubernetes may delete its pod and
+   * its log. Returns false if the job has not failed.
+   */
+  #explainEnd(running: ReadonlySet<number>): boolean {
+    const failure = this.#running?.failure
+    if (failure === undefined) return false
+    const cause = jobError(failure).message.replace(/:$/, '')
+    const home = this.#registration.get(0)?.host
+    const told = new Set([home?.id])
+    for (const rank of running) {
+      const host = this.#registration.get(rank)?.host
+      if (told.has(host?.id)) continue
+      told.add(host?.id)
+      const text = `rank ${rank} on ${host?.name} ends with its job: ${cause}; see the log of rank 0 on ${home?.name}`
+      this.#tell(rank, { type: 'notice', text })
+    }
+    return true
   }
 
   /** Refuses processes that are no proxies of this job. They do not affect the others. */

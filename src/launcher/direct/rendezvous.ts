@@ -65,9 +65,23 @@ function atAddress(meeting: AddressMeeting, job: string): Rendezvous {
       return { addresses: [all.map((one) => (isNamed ? anyPort(address ?? host, `${one}`) : `tcp://*:${one}`))], keys }
     },
     async find() {
-      const address = await addressOf(meeting)
+      const address = await addressOf(meeting).catch((error: unknown) => {
+        throw (error as NodeJS.ErrnoException).syscall === 'getaddrinfo' ? new UnknownHost(host, error) : error
+      })
       return { endpoints: all.map((each) => anyPort(address, `${each}`)), key: keys === 'none' ? keys : keys.publicKey }
     },
+  }
+}
+
+/** No name server knows the host of rank 0, or none has answered. */
+export class UnknownHost extends Error {
+  constructor(host: string, cause: unknown) {
+    const [, service] = /^[^.]+\.([^.]+)\.[^.]+\.svc\./.exec(host) ?? []
+    const remedy =
+      service === undefined
+        ? 'check that name, or give the address of that host: ZMPI_RENDEZVOUS=address:port'
+        : `Kubernetes makes that name when the pod of rank 0 has started, if a headless Service called ${service} selects the pod`
+    super(`the name ${host} is not known (${(cause as NodeJS.ErrnoException).code}); ${remedy}`, { cause })
   }
 }
 
