@@ -237,10 +237,12 @@ function kubernetes({ environment, hostName, hosts }: EngineSurroundings): Found
     const host = firstPod(pod, hosts())
     if (host !== undefined)
       return { kind: 'address', host, port: KUBERNETES_PORT, secret: secretOf(environment, name, place) }
-    const remedy = named('give the Job a headless Service and spec.template.spec.subdomain')
-    throw refusal(name, place, `the pods have no names in DNS; ${remedy}`)
+    const remedy = 'give the Job a headless Service and spec.template.spec.subdomain'
+    const ofNode = `with hostNetwork, also name the pod of rank 0: ZMPI_RENDEZVOUS=job-0.service:${KUBERNETES_PORT}`
+    throw refusal(name, place, `the pods have no names in DNS; ${remedy}; ${ofNode}`)
   }
-  const job = pod.replace(/-\d+$/, '')
+  // With `hostNetwork`, a pod has the name of its node. Such pods meet only at a place that the user names.
+  const job = environment['ZMPI_RENDEZVOUS'] ? '' : pod.replace(/-\d+$/, '')
   const absence =
     `see their pods (kubectl get pods) and logs; the Job's completions and parallelism must be ${place.size}, as ZMPI_SIZE is, ` +
     'and no network policy may keep the pods apart'

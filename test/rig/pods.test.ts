@@ -1,16 +1,19 @@
 /** An Indexed Job of Kubernetes: in each pod the processes are counted from 1, so they have the same numbers. */
 import { execFileSync } from 'node:child_process'
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
 import { expect } from 'chai'
 import { setTimeout as pause } from 'node:timers/promises'
 import { describeRig, program, type RigJob } from './rig.ts'
+
+const APART = ['unshare', '--fork', '--pid', '--mount-proc', '--kill-child']
 
 describeRig('pods', (rig) => {
   /** The first port of a range of its own for each test process. */
   const port = 30_000 + (process.pid % 20_000)
 
   function pod(index: number, ...words: readonly string[]): RigJob {
-    const apart = ['unshare', '--fork', '--pid', '--mount-proc', '--kill-child']
-    return rig.command([...apart, process.execPath, ...words], {
+    return rig.command([...APART, process.execPath, ...words], {
       ...{ JOB_COMPLETION_INDEX: String(index), ZMPI_SIZE: '3', ZMPI_RENDEZVOUS: `${rig.hosts.ownAddress}:${port}` },
       ...{ ZMPI_SECRET: 'correct horse battery staple', ZMPI_LOG_LEVEL: 'debug' },
     })
@@ -28,6 +31,21 @@ describeRig('pods', (rig) => {
     // Whoever finds the door open enters at the first attempt.
     for (const { stderr } of pods.slice(1)) expect(stderr.match(/"looking for rank 0"/g)).to.have.length(1)
     expect(first.stdout).to.match(/^P0P1P2\n/)
+    expect(await rig.hosts.leftovers()).to.deep.equal([])
+  })
+
+  it('meet if rank 0 has addresses of IPv4 and IPv6, and each of the others knows only one', async () => {
+    const [four, six] = [rig.hosts.ownAddress, rig.hosts.address6(254)]
+    const pods = [[four, six], [four], [six]].map((addresses, index) => {
+      const file = join(rig.hosts.directory, `hosts-${index}`)
+      writeFileSync(file, addresses.map((address) => `${address} ring-0\n`).join(''))
+      const named = ['sh', '-c', 'mount --bind "$0" /etc/hosts && exec "$@"', file]
+      return rig.command([...APART, ...named, process.execPath, program('ring.mjs')], {
+        ...{ JOB_COMPLETION_INDEX: String(index), ZMPI_SIZE: '3', ZMPI_RENDEZVOUS: `ring-0:${port}` },
+        ...{ ZMPI_SECRET: 'correct horse battery staple', ZMPI_START_TIMEOUT: '30', RESOLV_MULTI: 'on' },
+      })
+    })
+    for (const job of pods) expect(await job.ended, job.stderr).to.equal(0)
     expect(await rig.hosts.leftovers()).to.deep.equal([])
   })
 

@@ -7,7 +7,6 @@ import { promises as dns } from 'node:dns'
 import { once } from 'node:events'
 import { closeSync, constants, fstatSync, openSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { Socket, connect } from 'node:net'
-import { networkInterfaces } from 'node:os'
 import { createInterface } from 'node:readline'
 import type { AddressMeeting, Engine, Meeting, PmiPort, RankPlace, Secret } from '../../bootstrap/engine.ts'
 import { refreshDirectoryOf } from '../../directories.ts'
@@ -15,7 +14,7 @@ import { pause } from '../../globals.ts'
 import type { Protection } from '../../transport/zeromq/keys.ts'
 import { createKeys } from '../../transport/zeromq/sockets.ts'
 import { Reaper } from '../reaper.ts'
-import { anyPort, onNetworks, onThisHost } from '../remote/addresses.ts'
+import { anyPort, onNetworks, onThisHost, outsideInterfaces } from '../remote/addresses.ts'
 import { askSlurm } from '../remote/starters.ts'
 
 export interface CoordinatorAddress {
@@ -56,16 +55,17 @@ function atAddress(meeting: AddressMeeting, job: string): Rendezvous {
   const all = Array.from({ length: ports }, (_, index) => port + index).filter((each) => each < 65_536)
   return {
     async bindings() {
-      const address = await addressOf(meeting).catch(() => undefined)
-      const own = Object.values(networkInterfaces()).flatMap((list) => list ?? [])
-      const isOutside = own.some((known) => known.address === address && !known.internal)
+      const [first = host, ...further] = await addressesOf(meeting).catch(() => [])
+      const own = new Set(outsideInterfaces().map(({ address }) => address))
       const isLoopback = isWide !== true && (host === 'localhost' || host === '::1' || host.startsWith('127.'))
       // Many machines think that their own name is 127.0.1.1, and others are reached through an address that is not theirs.
-      const isNamed = isOutside || isLoopback
-      return { addresses: [all.map((one) => (isNamed ? anyPort(address ?? host, `${one}`) : `tcp://*:${one}`))], keys }
+      if (!own.has(first) && !isLoopback) return { addresses: [all.map((one) => `tcp://*:${one}`)], keys }
+      // Others may know the name by another address. A pod may have one of IPv6 and one of IPv4, and its Service only the latter.
+      const named = new Set([first, ...further.filter((address) => own.has(address))])
+      return { addresses: [...named].map((address) => all.map((one) => anyPort(address, `${one}`))), keys }
     },
     async find() {
-      const address = await addressOf(meeting).catch((error: unknown) => {
+      const [address = host] = await addressesOf(meeting).catch((error: unknown) => {
         throw (error as NodeJS.ErrnoException).syscall === 'getaddrinfo' ? new UnknownHost(host, error) : error
       })
       return { endpoints: all.map((each) => anyPort(address, `${each}`)), key: keys === 'none' ? keys : keys.publicKey }
@@ -88,14 +88,16 @@ export class UnknownHost extends Error {
 /** Milliseconds for name servers, before somebody else is asked. */
 const AT_ONCE = 500
 
-/** The address of the host. Slurm may know its nodes by other addresses than DNS, and is asked if DNS does not answer. */
-async function addressOf({ host, isSlurmNode }: AddressMeeting): Promise<string> {
-  const known = dns.lookup(host)
-  if (isSlurmNode !== true) return (await known).address
+/** The addresses of the host, the preferred one first. Slurm may know its nodes by other addresses than DNS, and is asked if DNS does not answer. */
+async function addressesOf({ host, isSlurmNode }: AddressMeeting): Promise<readonly string[]> {
+  const lookUp = async (name: string): Promise<string[]> =>
+    (await dns.lookup(name, { all: true })).map(({ address }) => address)
+  const known = lookUp(host)
+  if (isSlurmNode !== true) return known
   const asked = Promise.race([known, pause(AT_ONCE).then(() => undefined)])
     .catch(() => undefined)
-    .then(async (found) => found ?? dns.lookup(await askSlurm(host)))
-  return (await Promise.any([known, asked])).address
+    .then(async (found) => found ?? lookUp(await askSlurm(host)))
+  return Promise.any([known, asked])
 }
 
 const EVERYBODY_ELSE = 0o077

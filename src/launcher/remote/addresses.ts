@@ -99,15 +99,20 @@ export function onThisHost(): string[] {
   return [process.platform === 'linux' ? `ipc://@zmpi-${randomBytes(16).toString('hex')}` : anyPort('127.0.0.1')]
 }
 
+/** The addresses at which other hosts may reach this one. */
+export function outsideInterfaces(): NetworkInterfaceInfo[] {
+  return Object.values(networkInterfaces())
+    .flatMap((list) => list ?? [])
+    .filter(({ internal, address }) => !internal && !address.startsWith('fe80:'))
+}
+
 /** So many endpoints fit into one value of a launcher's key-value store. */
 const MOST = 8
 
 /** Where to listen for processes of other hosts: at all addresses of this one, or at the one that is wanted. */
 export function onNetworks(wanted: string | undefined): string[] {
   if (wanted !== undefined && wanted !== '') return [anyPort(addressOn(wanted))]
-  const outside = Object.values(networkInterfaces())
-    .flatMap((list) => list ?? [])
-    .filter(({ internal, address }) => !internal && !address.startsWith('fe80:'))
+  const outside = outsideInterfaces()
   const older = outside.filter(({ family }) => family === 'IPv4')
   const addresses = (older.length > 0 ? older : outside).map(({ address }) => address)
   return (addresses.length > 0 ? addresses.slice(0, MOST) : ['127.0.0.1']).map((address) => anyPort(address))

@@ -149,6 +149,12 @@ describe('other launchers', () => {
     expect(detect(pals)?.meeting).to.not.deep.equal(detect({ ...pals, PALS_APID: 'b' })?.meeting)
   })
 
+  it('joins pods that have the names of their nodes, as with hostNetwork', () => {
+    const environment = { ...POD, ...SECRET, ZMPI_RENDEZVOUS: 'ring-0.ring:55527' }
+    const [one, other] = ['gke-pool-x7kq', 'gke-pool-b2lm'].map((hostName) => detect(environment, { hostName }))
+    expect(one).to.deep.equal(other)
+  })
+
   it('joins pods whose hostname is their full name', () => {
     const hostName = 'ring-3.ring.default.svc.cluster.local'
     expect(detect({ ...POD, ...SECRET }, { hostName })).to.deep.equal(detect({ ...POD, ...SECRET }))
