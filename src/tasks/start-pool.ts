@@ -81,6 +81,7 @@ export async function startPool<M>(module: URL | string, settings: PoolSettings 
   preloadMessagePack()
   const plan = planPool(job)
   const pool = new RankPool(file, plan, { concurrency, tasksPerRank, memoryPerRank }, job.output === 'capture')
+  warnOfBytes(memoryPerRank)
   const names = await pool.start()
   const tasks = createRemotes(names, pool.dealer, { retries, copyArguments, queueLimit }) as unknown as Remotes<M>
   return {
@@ -96,6 +97,18 @@ export async function startPool<M>(module: URL | string, settings: PoolSettings 
     },
     [Symbol.asyncDispose]: () => pool.close(),
   }
+}
+
+/** 16 TiB in MiB, and in bytes less than any rank needs. */
+const LOOKS_LIKE_BYTES = 2 ** 24
+
+/** A limit in bytes would never be reached, and the program would learn that only when its memory runs out. */
+function warnOfBytes(memoryPerRank: number = Infinity): void {
+  if (memoryPerRank < LOOKS_LIKE_BYTES || memoryPerRank >= Number.MAX_SAFE_INTEGER) return
+  const meant = Math.round(memoryPerRank / 2 ** 20)
+  process.emitWarning(
+    `memoryPerRank is ${memoryPerRank} MiB, which no rank will reach; next: if you have meant bytes, write memoryPerRank: ${meant}`,
+  )
 }
 
 function fileOf(module: unknown): string {

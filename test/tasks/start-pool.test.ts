@@ -122,6 +122,7 @@ describe('a pool that a program starts', function () {
     'loses no call to a rank that dies just after a task @more',
     'reads the last results of a rank that has died, also after it has written to it @more',
     'replaces ranks that have done enough or are too large @more',
+    'warns of a limit of memory in bytes @more',
     'tries again when the module did not load @more',
     'gives the error that has ended a rank as the cause @more',
     'says that the heap of a rank was full @more',

@@ -287,6 +287,15 @@ const rules: Record<string, () => Promise<void>> = {
     await rejects(start({ ranks: 1, memoryPerRank: 10 }), { code: 'ERR_LAUNCH', message: /an idle rank uses \d+ MiB/ })
   },
 
+  async 'warns of a limit of memory in bytes'() {
+    const warnings: string[] = []
+    process.on('warning', ({ message }) => warnings.push(message))
+    for (const memoryPerRank of [1_000_000, Infinity, 500 * 2 ** 20])
+      await (await start({ ranks: 1, memoryPerRank })).close()
+    equal(warnings.length, 1)
+    ok(warnings[0]?.endsWith('write memoryPerRank: 500'))
+  },
+
   async 'tries again when the module did not load'() {
     writeFileSync(refusing, '')
     await rejects(start({ ranks: 2 }), ({ code, cause }: { code: string; cause: Error }) => {
