@@ -65,9 +65,12 @@ export async function sharedArray<A extends TypedArray>(
       `ranks of ${communicator.name} are on several hosts; legal: ranks of one host (splitByHost), or remoteArray`,
     )
   const native = loadNative()
-  const why = typeof native === 'string' ? native : `/dev/shm has no room for ${bytes} bytes`
+  const why = typeof native === 'string' ? native : `/dev/shm has no room for ${bytes} bytes; ${MORE_ROOM}`
   throw new MpiError('ERR_LAUNCH', `no shared memory for an array: ${why}`)
 }
+
+const MORE_ROOM =
+  'a container has 64 MB there, unless it gets more: docker run --shm-size=1g, in Kubernetes an emptyDir with medium: Memory'
 
 /** Gives memory back that the program cannot reach any more. */
 const unreachable = new FinalizationRegistry((release: () => unknown) => void release())

@@ -65,6 +65,14 @@ else
       }
     })
 
+    it('for a shared array is told with the way to more', async () => {
+      const script = 'mount -t tmpfs -o size=64m tmpfs /dev/shm && exec "$@"'
+      const text = "const { sharedArray } = await import('zmpi/shared'); await sharedArray(Uint8Array, 1e8)"
+      const words = ['-n', '2', process.execPath, '--input-type=module', '-e', text]
+      const { stderr } = await zmpirun(words, { within: ['unshare', '--mount', 'sh', '-c', script, 'sh'] })
+      expect(stderr).to.match(/\/dev\/shm has no room for \d+ bytes; .*--shm-size/)
+    })
+
     it('is told when nothing but shared memory is wanted', async () => {
       const { code, stdout, stderr } = await flood('ro', 'true', '--transport', 'shm')
       expect([code, stdout]).to.deep.equal([2, ''])
