@@ -285,6 +285,8 @@ function placeOf(environment: NodeJS.ProcessEnv, rankName: string, sizeName: str
   const size = whole(sizeName, environment[sizeName])
   const rank = whole(rankName, environment[rankName])
   if (size < 1) throw new MpiError('ERR_LAUNCH', `${sizeName} is ${size}; legal: 1 or more`)
+  // The user says so that each process is alone, whatever number its launcher gives it.
+  if (size === 1 && sizeName === 'ZMPI_SIZE') return { rank: 0, size }
   if (rank >= size)
     throw new MpiError('ERR_LAUNCH', `${rankName} is ${rank}; legal: below ${sizeName}, which is ${size}`)
   return { rank, size }

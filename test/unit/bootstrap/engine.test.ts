@@ -168,6 +168,8 @@ describe('other launchers', () => {
     ['srun -n 1', { ...SLURM, SLURM_PROCID: '0', SLURM_STEP_NUM_TASKS: '1' }],
     ['prterun -n 1, when told so', { ...PRRTE, PMIX_RANK: '0', ZMPI_SIZE: '1' }],
     ['a Job of one pod', { JOB_COMPLETION_INDEX: '0', ZMPI_SIZE: '1' }],
+    ['a Job of several pods, when told so', { JOB_COMPLETION_INDEX: '3', ZMPI_SIZE: '1' }],
+    ['prterun -n 4, when told so', { ...PRRTE, PMIX_RANK: '3', ZMPI_SIZE: '1' }],
   ] as const)
     it(`is alone under ${what}`, () => {
       expect(detect(environment)).to.equal(undefined)
