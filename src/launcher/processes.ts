@@ -28,7 +28,7 @@ interface ProcessStatus {
   readonly state: string
   /** False for a zombie too: it has ended, and waits for its parent to ask how. */
   readonly isAlive: boolean
-  /** 0 if the parent is outside of this container. */
+  /** 0 if the parent is outside of this container; NaN if there is no such process. */
   readonly parent: number
   readonly group: string
   /** `0` without a controlling terminal. */
