@@ -154,8 +154,9 @@ export class LiveFigures {
   }
 
   #draw(): void {
-    if (this.#isAtLineStart) this.#terminal?.write(this.#table)
-    else this.#table = ''
+    if (!this.#isAtLineStart) this.#table = ''
+    // A terminal of gVisor hangs at an empty text.
+    if (this.#table !== '') this.#terminal?.write(this.#table)
   }
 
   /** A stream whose text appears above the table. */

@@ -17,6 +17,19 @@ describe('--watch', () => {
     expect(watch.targets).to.equal(targets)
   })
 
+  it('writes no empty text before the first figures, at which a terminal of gVisor hangs', () => {
+    const texts: string[] = []
+    const write = (chunk: Buffer, _encoding: string, done: () => void): void => {
+      texts.push(chunk.toString())
+      done()
+    }
+    const terminal = Object.assign(new Writable({ write }), { isTTY: true })
+    const watch = new LiveFigures({ stdout: terminal, stderr: terminal, shared: true }, () => statistics, {})
+    watch.targets.stdout.write('a line\n')
+    watch.stop()
+    expect(texts).to.deep.equal(['a line\n'])
+  })
+
   it('keeps the figures below the output of the ranks, and removes them at the end @more', async () => {
     const texts: string[] = []
     let watch: LiveFigures | undefined
