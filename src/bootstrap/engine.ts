@@ -55,7 +55,7 @@ export interface Engine {
   /** Seconds in which all ranks should have come, if nothing else is said. */
   readonly patience: number
   /** Why ranks may not have come, if this launcher has reasons of its own. */
-  readonly absence?: string | undefined
+  readonly causesOfAbsence?: string | undefined
   /** The launcher does not join the output of its hosts, so the report of rank 0 is in one log of several. */
   readonly hasLogForEachHost?: boolean | undefined
 }
@@ -243,10 +243,10 @@ function kubernetes({ environment, hostName, hosts }: EngineSurroundings): Found
   }
   // With `hostNetwork`, a pod has the name of its node. Such pods meet only at a place that the user names.
   const job = environment['ZMPI_RENDEZVOUS'] ? '' : pod.replace(/-\d+$/, '')
-  const absence =
+  const causesOfAbsence =
     `see their pods (kubectl get pods) and logs; the Job's completions and parallelism must be ${place.size}, as ZMPI_SIZE is, ` +
     'and no network policy may keep the pods apart'
-  return { name, place, job, patience: LATER, absence, hasLogForEachHost: true, isLocal: false, meeting }
+  return { name, place, job, patience: LATER, causesOfAbsence, hasLogForEachHost: true, isLocal: false, meeting }
 }
 
 /** The meeting place that `ZMPI_RENDEZVOUS` names. It overrides all that a launcher says. */

@@ -31,7 +31,9 @@ const LATE = 5000
 const CAUSES = 'they may have failed before (see what they printed), or a firewall keeps them out'
 
 interface CoordinatorOptions
-  extends Pick<RankEnvironment, 'size' | 'transport' | 'logLevel'>, Pick<Engine, 'absence' | 'hasLogForEachHost'> {
+  extends
+    Pick<RankEnvironment, 'size' | 'transport' | 'logLevel'>,
+    Pick<Engine, 'causesOfAbsence' | 'hasLogForEachHost'> {
   readonly rendezvous: Rendezvous
   /** Seconds in which all ranks must have come. */
   readonly patience: number
@@ -86,11 +88,11 @@ export class Coordinator {
 
   /** Serves the job to its end. Resolves with its exit status. */
   async run(): Promise<number> {
-    const { patience, size, rendezvous, absence = CAUSES } = this.#options
+    const { patience, size, rendezvous, causesOfAbsence = CAUSES } = this.#options
     const serving = this.#connections?.serve((name, frames) => this.#take(name, frames))
     const reason =
       (await this.#concluded(patience * 1000)) ??
-      `of ${size} ranks these have not come within ${patience} s: ${rangesText(this.#registration.missing)}; ${absence}`
+      `of ${size} ranks these have not come within ${patience} s: ${rangesText(this.#registration.missing)}; ${causesOfAbsence}`
     this.#verdict = reason
     await rendezvous.close?.()
     let status = 1
@@ -107,9 +109,9 @@ export class Coordinator {
   /** Names the ranks that have not registered, and what may keep them. Undefined: all have registered. */
   get missing(): string | undefined {
     const { missing } = this.#registration
-    const { absence = CAUSES } = this.#options
+    const { causesOfAbsence = CAUSES } = this.#options
     const endpoints = this.#listeners.map(({ endpoint }) => endpoint).join(' or ')
-    return missing.length === 0 ? undefined : `${ranksText(missing)} to reach it at ${endpoints}: ${absence}`
+    return missing.length === 0 ? undefined : `${ranksText(missing)} to reach it at ${endpoints}: ${causesOfAbsence}`
   }
 
   /** The launcher wants the job to end. */
@@ -148,11 +150,11 @@ export class Coordinator {
 
   /** The proxies of all ranks as one agent, which starts nothing. */
   #createAgent(ranks: readonly RankStart[], entries: readonly Entry[], events: AgentEvents): Agent {
-    const running = new Set(ranks.keys())
+    const remaining = new Set(ranks.keys())
     let isExplained = this.#options.hasLogForEachHost !== true
     // A proxy is dismissed with its rank, because the launcher that has started the rank may wait for both.
     const onGone = (rank: number): void => {
-      running.delete(rank)
+      remaining.delete(rank)
       events.onGone(rank)
       void this.#proxies[rank]?.close()
     }
@@ -173,7 +175,7 @@ export class Coordinator {
         else proxies[rank]?.tell(rank, messages)
       },
       signal: (signal) => {
-        if (!isExplained) isExplained = this.#explainEnd(running)
+        if (!isExplained) isExplained = this.#explainEnd(remaining)
         for (const [rank, proxy] of proxies.entries()) {
           // A rank that can end by itself does so with the code of the job.
           if (signal !== 'SIGKILL') proxy.tell(rank, [{ type: 'stop', code: this.#running?.status ?? 1 }])
@@ -185,16 +187,16 @@ export class Coordinator {
   }
 
   /**
-   * Tells one of the running ranks of each other host why the job ends. Rank 0 has the report, but Kubernetes may delete its pod and
+   * Tells one of the remaining ranks of each other host why the job ends. Rank 0 has the report, but Kubernetes may delete its pod and
    * its log. Returns false if the job has not failed.
    */
-  #explainEnd(running: ReadonlySet<number>): boolean {
+  #explainEnd(remaining: ReadonlySet<number>): boolean {
     const failure = this.#running?.failure
     if (failure === undefined) return false
     const cause = jobError(failure).message.replace(/:$/, '')
     const home = this.#registration.get(0)?.host
     const told = new Set([home?.id])
-    for (const rank of running) {
+    for (const rank of remaining) {
       const host = this.#registration.get(rank)?.host
       if (told.has(host?.id)) continue
       told.add(host?.id)
