@@ -1,9 +1,10 @@
 /** Signals to npm, which runs zmpirun by a shell that passes none on. */
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import { expect } from 'chai'
+import { processStatusOf } from '../../src/launcher/processes.ts'
 import { program, Run } from '../support/zmpirun.ts'
 
 /** Milliseconds in which zmpirun acts on the end of its shell, several times over. */
@@ -32,10 +33,9 @@ describe('zmpirun under npm @more', function () {
     return new Run([], { within, cwd, env, timeout: 50_000 })
   }
 
-  const parentOf = (pid: number): number =>
-    Number(/^PPid:\s*(\d+)/m.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))?.[1])
   const idle = ['-n', '1', program('lasting.mjs'), 'idle']
-  const launcherOf = async (run: Run): Promise<number> => parentOf(Number((await run.until(/ready (\d+)/))[1]))
+  const launcherOf = async (run: Run): Promise<number> =>
+    processStatusOf(Number((await run.until(/ready (\d+)/))[1])).parent
 
   async function expectToGoOn(run: Run, launcher: number): Promise<void> {
     await pause(ENOUGH)

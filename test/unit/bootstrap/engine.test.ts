@@ -149,6 +149,12 @@ describe('other launchers', () => {
     expect(detect(pals)?.meeting).to.not.deep.equal(detect({ ...pals, PALS_APID: 'b' })?.meeting)
   })
 
+  it('knows that only Kubernetes and torchrun keep a log for each host', () => {
+    const hasLogs = (environment: NodeJS.ProcessEnv): boolean =>
+      detect({ ...environment, ...SECRET })?.hasLogForEachHost === true
+    expect([POD, TORCH, SLURM, HYDRA].map(hasLogs)).to.deep.equal([true, true, false, false])
+  })
+
   it('joins pods that have the names of their nodes, as with hostNetwork', () => {
     const environment = { ...POD, ...SECRET, ZMPI_RENDEZVOUS: 'ring-0.ring:55527' }
     const [one, other] = ['gke-pool-x7kq', 'gke-pool-b2lm'].map((hostName) => detect(environment, { hostName }))
