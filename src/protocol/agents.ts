@@ -171,6 +171,12 @@ export interface Received<M> {
 /** ZeroMQ delivers a message only when all of it is there. On a slow network, a longer one would look like silence. */
 const MOST_ENCLOSED = 256 * 1024
 
+/**
+ * Frames of so many bytes move into one buffer, which the system gets back when it is freed. The memory of ZeroMQ's thread often stays
+ * until the process ends. If freeing it takes half a second then, zeromq.js warns of queued messages.
+ */
+const MOST_IN_FRAMES = 32 * 1024 * 1024
+
 const BEAT_DOCUMENT = Buffer.from(JSON.stringify({ type: 'beat' } satisfies Order & Report))
 /** The frames that went ahead of the latest document go ahead of the next one, too. */
 const AGAIN_DOCUMENT = Buffer.from(JSON.stringify({ type: 'beat', again: true }))
@@ -185,6 +191,8 @@ export class Framing {
   #received: readonly Buffer[] = []
   /** Frames whose document has not come yet. */
   #ahead: Buffer[] = []
+  /** The latest of them, which are still in the memory of ZeroMQ. */
+  #unmoved = { frames: 0, bytes: 0 }
 
   /** Returns messages for ZeroMQ, which must follow each other. */
   encode(message: Order | Report, bytes?: Uint8Array): Uint8Array[][] {
@@ -209,10 +217,25 @@ export class Framing {
     if (document?.equals(AGAIN_DOCUMENT) === true) this.#ahead = [...this.#received]
     else if (document?.equals(BEAT_DOCUMENT) === true) {
       this.#received = []
-      if (frame !== undefined) this.#ahead.push(frame)
+      if (frame !== undefined) this.#keep(frame)
     } else if (this.#ahead.length === 0) return frames
-    else return [...frames, ...(this.#received = this.#ahead.splice(0))]
+    else {
+      this.#unmoved = { frames: 0, bytes: 0 }
+      return [...frames, ...(this.#received = this.#ahead.splice(0))]
+    }
     return [BEAT_DOCUMENT]
+  }
+
+  #keep(frame: Buffer): void {
+    this.#ahead.push(frame)
+    this.#unmoved.frames++
+    this.#unmoved.bytes += frame.length
+    if (this.#unmoved.bytes < MOST_IN_FRAMES) return
+    const frames = this.#ahead.splice(-this.#unmoved.frames)
+    const moved = readOr(undefined, () => Buffer.concat(frames))
+    let at = 0
+    for (const each of frames) this.#ahead.push(moved?.subarray(at, (at += each.length)) ?? each)
+    this.#unmoved = { frames: 0, bytes: 0 }
   }
 }
 

@@ -66,6 +66,22 @@ describe('messages between hosts', () => {
     }
   })
 
+  it('keep only the last frames of a huge value, so that ZeroMQ can use their memory again', function () {
+    this.timeout(30_000)
+    const bytes = Buffer.alloc(70 * 2 ** 20 + 1, 'thirteen long')
+    const [sender, receiver] = [new Framing(), new Framing()]
+    const value = [bytes.subarray(0, 5), bytes.subarray(5)]
+    // The second time, the value does not cross the network.
+    for (const rank of [0, 1]) {
+      const order: Order = { type: 'tell', rank, messages: [{ type: 'answer', number: 0, content: { pieces: value } }] }
+      const arrived = sender.encode(order).map((frames) => receiver.receive(frames as Buffer[]))
+      const { messages } = decode<typeof order>(arrived.at(-1) ?? []).message
+      const pieces = messages.flatMap((message) => enclosureOf(message)?.pieces as Buffer[])
+      expect(Buffer.concat(pieces).equals(bytes)).to.equal(true)
+      expect(totalLengthOf(pieces.filter(({ buffer }) => buffer === bytes.buffer))).to.be.below(32 * 2 ** 20)
+    }
+  })
+
   it('carry a large value once for ranks that get it one after the other', () => {
     const values = { a: [Buffer.alloc(2 ** 20, 1)], b: [Buffer.alloc(2 ** 20, 2)], small: [Buffer.alloc(9, 3)] }
     const ends: [Framing, Framing] = [new Framing(), new Framing()]
