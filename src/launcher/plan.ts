@@ -5,6 +5,7 @@
 import { bufferBytes, spinMicroseconds } from '../protocol/environment.ts'
 import { parseAlgorithms } from '../collectives/select.ts'
 import { isWindows } from '../protocol/windows.ts'
+import { counted } from '../text.ts'
 import { findAllocation, parseHostList, parseHostfile, readTextFile, selectHosts, type HostEntry } from './hosts.ts'
 import { judge, resolveHosts, type Demand, type Machine } from './machine.ts'
 import { map, type Host, type Mapping } from './mapping.ts'
@@ -92,7 +93,9 @@ function checkRoom(
   const fewest = applications.reduce((sum, { ranks = 1 }) => sum + (typeof ranks === 'object' ? ranks[0] : ranks), 0)
   const slots = hosts.reduce((sum, host) => sum + host.slots, 0)
   if (slots === 0 || (slots < fewest && !oversubscribe))
-    throw new UsageError(`without ${[...lost].join(', ')} there are ${slots} slots, too few for ${fewest} ranks`)
+    throw new UsageError(
+      `without ${[...lost].join(', ')}, the hosts have ${counted(slots, 'slot')}, too few for ${counted(fewest, 'rank')}`,
+    )
 }
 
 /** The variables that every rank reads when it starts. */

@@ -93,6 +93,8 @@ class Runs extends JobRuns {
     if (failure.kind === 'hosts')
       for (const { host } of failure.failures) for (const name of host.split(', ')) this.leave(name)
     this.isGoingOn = this.#plan !== undefined
+    if (!this.isGoingOn && failure.kind === 'moved')
+      this.#say('the state is saved, and the job ends; to go on, start it with other hosts or fewer ranks')
     return this.isGoingOn
   }
 

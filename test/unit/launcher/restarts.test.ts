@@ -117,6 +117,15 @@ describe('the runs of a job', () => {
     expect(said).to.match(/restart 1 of 5: 4 ranks on b, c\n.*restart 2 of 5: 2 ranks on b\n.*too few for 2 ranks\n$/)
   })
 
+  it('end with 69 and a next step if the last host leaves', async () => {
+    const { status, said } = await play('-n 1:2 -H a:2', (runs) => {
+      runs.leave('a')
+      return moved
+    })
+    expect(status).to.equal(69)
+    expect(said).to.match(/without a, the hosts have 0 slots, too few for 1 rank\n.*the state is saved.*other hosts/)
+  })
+
   it('follow the hostfile, in which a mistake changes nothing', async () => {
     writeFileSync(hostfile, 'a slots=2\n')
     const edit =
