@@ -56,6 +56,28 @@ describeRig('a job on three hosts that keeps its state', (rig) => {
     expect(job.stderr).to.include('moves: 4 ranks on h1, h3\n').and.not.include('restart')
   })
 
+  /** The processes of the job on a host, with its agent last. */
+  function processesOn(number: number): readonly number[] {
+    const all = rig.hosts.processes().filter(({ host }) => host === number)
+    const named = (text: string): number[] => all.filter(({ command }) => command.includes(text)).map(({ pid }) => pid)
+    return [...named('resumed.mjs'), ...named('agent-main.js')]
+  }
+
+  for (const signals of [['SIGTERM'], ['SIGTERM', 'SIGHUP']] as const)
+    it(`leaves a host that shuts down, by ${signals.join(' and ')} to its ranks and its agent`, async () => {
+      const job = await started(...HOSTS)
+      for (const pid of processesOn(2)) for (const signal of signals) process.kill(pid, signal)
+      await expectWell(job)
+      expect(job.stderr).to.include('moves: 4 ranks on h1, h3\n').and.not.include('restart')
+    })
+
+  it('saves and ends if only a rank gets SIGTERM', async () => {
+    const job = await started(...HOSTS)
+    process.kill(processesOn(2)[0] as number, 'SIGTERM')
+    expect(await job.ended, job.stderr).to.equal(143)
+    expect(job.stderr).to.include('the state is saved in')
+  })
+
   it('follows its hostfile', async () => {
     const hostfile = join(rig.hosts.directory, 'hosts')
     writeFileSync(hostfile, 'h1 slots=2\n')

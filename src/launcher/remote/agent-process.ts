@@ -21,11 +21,16 @@ import { hasTaskset, isNode, rankStarter, resolveProgram } from '../program.ts'
 import { createJobDirectory, type Reaper } from '../reaper.ts'
 import { addressOn, anyPort, hostOf, localAddressTowards } from './addresses.ts'
 import { LauncherConnection, SplitStreams } from './connection.ts'
+import type { RankMessage } from '../../protocol/control.ts'
 import { PROTOCOL, digestOf, hostEnvironment, sealSecret } from '../../protocol/agents.ts'
 import type { AgentStart, HostScript, Order, StreamName } from '../../protocol/agents.ts'
 
 /** Milliseconds for the launcher's address to answer. */
 const PATIENCE = 10_000
+/** A host that shuts down sends these to all its processes: SIGTERM, and under systemd also SIGHUP to those of a login. */
+const SHUTDOWN_SIGNALS: readonly string[] = ['SIGTERM', 'SIGHUP']
+/** Milliseconds within which they reach the ranks and their agent, in any order. */
+const SHUTDOWN_TIME = 1000
 
 /** The launcher's name for this host. */
 const [ownName] = process.argv.slice(2)
@@ -106,6 +111,9 @@ class HostRanks {
   readonly directory: string
   readonly #segment: Segment | string
   readonly #agent: LocalAgent
+  #isLeaving = false
+  /** The launcher has had the ranks signalled, because it ends the job. */
+  #isEnding = false
 
   /** @param address at which ranks of other hosts reach those of this one */
   constructor(launcher: LauncherConnection, script: HostScript, address: string | undefined) {
@@ -143,6 +151,7 @@ class HostRanks {
       case 'tell':
         return this.#agent.tell(order.rank, order.messages)
       case 'signal':
+        this.#isEnding ||= SHUTDOWN_SIGNALS.includes(order.signal)
         return this.#agent.signal(order.signal)
       case 'piece':
       case 'taken':
@@ -156,7 +165,8 @@ class HostRanks {
   leave(): boolean {
     const rank = this.#ranks[0]?.placement.rank
     if (rank === undefined || !this.#agent.keepsState) return false
-    this.#launcher.send({ type: 'said', rank, message: { type: 'saving', report: { kind: 'leaving' } } })
+    if (!this.#isLeaving) this.#relay(rank, { type: 'saving', report: { kind: 'leaving' } })
+    this.#isLeaving = true
     return true
   }
 
@@ -182,7 +192,7 @@ class HostRanks {
         this.#passOn(rank, streams)
       },
       onUnstartable: (rank, { code = '', message }) => send({ type: 'unstartable', rank, code, message }),
-      onMessage: (rank, message) => send({ type: 'said', rank, message }),
+      onMessage: (rank, message) => this.#relay(rank, message),
       onStopped: (rank, isStopped) => send({ type: 'stopped', rank, isStopped }),
       onEnd: (rank, { code, signal }) => send({ type: 'ended', rank, code, signal }),
       onGone: (rank) => void Promise.resolve(this.#outputs.get(rank)).then(() => send({ type: 'gone', rank })),
@@ -190,6 +200,16 @@ class HostRanks {
       onSignal: () => {},
       onProgress: () => this.#launcher.beatIfDue(),
     }
+  }
+
+  /** A signal to a rank ends the whole job. So its report waits, and is dropped if the signal turns out to mean that this host ends. */
+  #relay(rank: number, message: RankMessage): void {
+    const send = (): void => this.#launcher.send({ type: 'said', rank, message })
+    const signal = message.type === 'saving' && message.report.kind === 'signal' ? message.report.signal : ''
+    if (this.#isEnding || !SHUTDOWN_SIGNALS.includes(signal)) return send()
+    setTimeout(() => {
+      if (!this.#isLeaving) send()
+    }, SHUTDOWN_TIME)
   }
 
   #passOn(rank: number, { stdin, stdout, stderr }: RankStreams): void {
@@ -215,7 +235,7 @@ export async function run(): Promise<void> {
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT', 'SIGUSR1', 'SIGUSR2'] as const)
     process.on(signal, () => {
       if (isScheduled && ranks !== undefined) connection?.send({ type: 'signalled', signal })
-      else if (!signal.startsWith('SIGUSR') && !(signal === 'SIGTERM' && ranks?.leave() === true))
+      else if (!signal.startsWith('SIGUSR') && !(SHUTDOWN_SIGNALS.includes(signal) && ranks?.leave() === true))
         die(`was ended by ${signal}`)
     })
   process.on('uncaughtException', (error) => die(error.stack ?? String(error)))
