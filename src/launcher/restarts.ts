@@ -77,8 +77,9 @@ class Runs extends JobRuns {
   }
 
   override leave(host: string): void {
-    this.#lost.add(host)
-    this.#plan = this.#planAgain()
+    if (this.#isStopped) return
+    this.#say(`host ${host} leaves the job, because its agent got a signal; the ranks save their state`)
+    this.#leaveOut(host)
   }
 
   override stop(): void {
@@ -91,7 +92,7 @@ class Runs extends JobRuns {
     if (failure.kind !== 'moved' && !this.#mayRestart(failure)) return false
     this.#readAgain()
     if (failure.kind === 'hosts')
-      for (const { host } of failure.failures) for (const name of host.split(', ')) this.leave(name)
+      for (const { host } of failure.failures) for (const name of host.split(', ')) this.#leaveOut(name)
     this.isGoingOn = this.#plan !== undefined
     if (!this.isGoingOn && failure.kind === 'moved')
       this.#say('the state is saved, and the job ends; to go on, start it with other hosts or fewer ranks')
@@ -119,6 +120,11 @@ class Runs extends JobRuns {
     this.#reached = this.step
     if (this.isHopeless || !mayEndOtherwise(failure, this.isAgain)) return false
     return this.#restarts++ < this.request.options.restarts
+  }
+
+  #leaveOut(host: string): void {
+    this.#lost.add(host)
+    this.#plan = this.#planAgain()
   }
 
   /** If the hostfile has changed, lost hosts are tried again. A mistake in it changes nothing. */

@@ -123,7 +123,17 @@ describe('the runs of a job', () => {
       return moved
     })
     expect(status).to.equal(69)
+    expect(said).to.match(/^zmpirun: host a leaves the job/)
     expect(said).to.match(/without a, the hosts have 0 slots, too few for 1 rank\n.*the state is saved.*other hosts/)
+  })
+
+  it('say nothing of hosts that leave a job that is being ended', async () => {
+    const { said } = await play('-n 1:2 -H a:2', (runs) => {
+      runs.stop()
+      runs.leave('a')
+      return { kind: 'interrupted', signal: 'SIGTERM' }
+    })
+    expect(said).to.equal('')
   })
 
   it('follow the hostfile, in which a mistake changes nothing', async () => {
