@@ -95,7 +95,7 @@ class Runs extends JobRuns {
       for (const { host } of failure.failures) for (const name of host.split(', ')) this.#leaveOut(name)
     this.isGoingOn = this.#plan !== undefined
     if (!this.isGoingOn && failure.kind === 'moved')
-      this.#say('the state is saved, and the job ends; to go on, start it with other hosts or fewer ranks')
+      this.#say('the state is saved, and the job ends; to go on, start it again with enough hosts')
     return this.isGoingOn
   }
 

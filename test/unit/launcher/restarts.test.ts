@@ -124,7 +124,7 @@ describe('the runs of a job', () => {
     })
     expect(status).to.equal(69)
     expect(said).to.match(/^zmpirun: host a leaves the job/)
-    expect(said).to.match(/without a, the hosts have 0 slots, too few for 1 rank\n.*the state is saved.*other hosts/)
+    expect(said).to.match(/without a, the hosts have 0 slots, too few for 1 rank\n.*the state is saved.*enough hosts/)
   })
 
   it('say nothing of hosts that leave a job that is being ended', async () => {
