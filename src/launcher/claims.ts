@@ -114,9 +114,7 @@ async function take(
         return `${directory} is in use by ${name}: wait for its end, or give this job a directory of its own`
       if (isAlive === undefined && asked - begun < EXPIRY) continue
       // Another job may do the same at this moment, so the next look decides.
-      const own = `${path}-${randomUUID()}`
-      await promises.writeFile(own, textOf(owner))
-      await promises.rename(own, path)
+      await replace(path, textOf(owner))
     }
     return 'the job has ended'
   } catch (error) {
@@ -127,11 +125,31 @@ async function take(
 async function renew({ directory, owner }: StateOwner, report: (report: SavingReport) => void): Promise<void> {
   const path = join(directory, 'lock')
   const text = await promises.readFile(path, 'utf8')
-  // A text of the same length can be written even if the disk is full.
-  if (text.startsWith(owner)) await promises.writeFile(path, textOf(owner), { flag: 'r+' })
+  if (text.startsWith(owner)) await rewrite(path, textOf(owner))
   else if (text !== '') {
     const reason = `${ownerOf(text).name} has taken ${directory}, because this job had not used it for ${EXPIRY / 1000} s`
     report({ kind: 'lost', reason })
+  }
+}
+
+/** Overwrites a lock with a text of the same length, which works even if the disk is full. A mounted bucket may only take a new file. */
+async function rewrite(path: string, text: string): Promise<void> {
+  try {
+    await promises.writeFile(path, text, { flag: 'r+' })
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code !== 'EPERM') throw error
+    await replace(path, text)
+  }
+}
+
+async function replace(path: string, text: string): Promise<void> {
+  const own = `${path}-${randomUUID()}`
+  try {
+    await promises.writeFile(own, text)
+    await promises.rename(own, path)
+  } catch (error) {
+    await promises.rm(own, { force: true })
+    throw error
   }
 }
 

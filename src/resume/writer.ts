@@ -36,7 +36,7 @@ export interface WriterAnswer {
   readonly report?: SavingReport
 }
 
-/** Bytes that are checked and written at a time. */
+/** Bytes that are written at a time. */
 const CHUNK = 1 << 20
 const PAGE = 4096
 
@@ -60,21 +60,14 @@ async function perform(task: WriterTask): Promise<WriterAnswer> {
 function write({ directory, part, head, data, useless }: WriterTask & { readonly kind: 'write' }): WriterAnswer {
   const path = join(directory, partName(part))
   const begun = path.replace(/part$/, 'new')
-  let checksum = 0
-  let position = head.length
+  // A mounted bucket may take a file only from its first byte to its last, so the head must be whole before the data is written.
+  const checksum = data.reduce((sum, block) => crc32(block, sum), 0)
+  new DataView(head.buffer, head.byteOffset).setUint32(DATA_CHECKSUM, checksum, true)
   if (useless !== undefined) rmSync(join(directory, useless), { force: true })
   try {
     const file = openSync(begun, 'w')
     try {
-      for (const block of data)
-        for (let at = 0; at < block.length; at += CHUNK) {
-          const chunk = block.subarray(at, at + CHUNK)
-          checksum = crc32(chunk, checksum)
-          writeAll(file, chunk, position)
-          position += chunk.length
-        }
-      new DataView(head.buffer, head.byteOffset).setUint32(DATA_CHECKSUM, checksum, true)
-      writeAll(file, head, 0)
+      for (const bytes of [head, ...data]) writeAll(file, bytes)
       fsyncSync(file)
     } finally {
       closeSync(file)
@@ -88,8 +81,8 @@ function write({ directory, part, head, data, useless }: WriterTask & { readonly
   return { checksum }
 }
 
-function writeAll(file: number, bytes: Uint8Array, position: number): void {
-  for (let at = 0; at < bytes.length;) at += writeSync(file, bytes, at, bytes.length - at, position + at)
+function writeAll(file: number, bytes: Uint8Array): void {
+  for (let at = 0; at < bytes.length;) at += writeSync(file, bytes, at, Math.min(CHUNK, bytes.length - at))
 }
 
 /** Makes the names of new files outlast a loss of power. */

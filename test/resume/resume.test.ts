@@ -1,7 +1,8 @@
 import { spawnSync } from 'node:child_process'
-import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { setTimeout as pause } from 'node:timers/promises'
 import { expect } from 'chai'
 import { program, Run, zmpirun, type RunResult } from '../support/zmpirun.ts'
 
@@ -265,6 +266,23 @@ describe('a loop that goes on from saved state', () => {
         expect(Math.max(...(multiples ?? []))).to.be.below(way === 'rows' ? 3.5 : 2.8)
       }
     }).timeout(240_000)
+
+  it('is saved in a bucket that takes only whole files, and renews its lock there @more', async () => {
+    const env = { NODE_OPTIONS: `--require=${JSON.stringify(program('bucket.cjs'))}` }
+    const start = (): Run => new Run(['-n', '2', RESUMED, '100000', 'slow'], { cwd, env, timeout: 50_000 })
+    const first = start()
+    await first.until(/step 10/)
+    const lock = (): string => readFileSync(join(cwd, 'resumed.mjs_100000_slow.state', 'lock'), 'utf8')
+    const taken = lock()
+    for (let looks = 0; looks < 400 && lock() === taken; looks++) await pause(100)
+    expect(lock()).not.to.equal(taken)
+    first.kill('SIGTERM')
+    expect((await first.ended).stderr).to.match(/^zmpirun: SIGTERM: .*\nzmpirun: the state is saved .*\n$/)
+    const second = start()
+    await second.until(/step \d+/)
+    second.kill('SIGTERM')
+    expect((await second.ended).stderr).to.match(/^zmpirun: goes on from step [1-9]\d+;/)
+  }).timeout(120_000)
 
   it('takes a slow disk for no deadlock @more', async () => {
     const env = { NODE_OPTIONS: `--require=${JSON.stringify(program('slow-disk.cjs'))}` }
