@@ -166,6 +166,11 @@ function withPart<T>(
     readSync(file, text, 0, length, HEAD)
     if (crc32(text) !== head.readUInt32LE(24)) return undefined
     return use(file, JSON.parse(text.toString()) as Description, HEAD + length, head.readUInt32LE(DATA_CHECKSUM))
+  } catch (error) {
+    // The errors of an open file do not have its name.
+    if ((error as NodeJS.ErrnoException).syscall === undefined) throw error
+    const advice = 'if another host has saved since, this one may still list old files: start the job again later'
+    throw new Error(`cannot read ${path}: ${(error as Error).message}; ${advice}`, { cause: error })
   } finally {
     closeSync(file)
   }

@@ -191,6 +191,10 @@ describe('a state as a file', () => {
     expect(() => describePart(path)).to.throw(/has format 2, and this zmpi reads 1/)
   })
 
+  it('that cannot be read is named, and never taken for a damaged one', () => {
+    expect(() => describePart(directory)).to.throw(`cannot read ${directory}: EISDIR`)
+  })
+
   // Every later version must read this file. If this test fails, mend the code, not the file.
   it('that the first version has written is read by every later one', () => {
     const sample = fileURLToPath(new URL('../../../../test/resume/format-1/7-0a1b2c3d-1.part', import.meta.url))
