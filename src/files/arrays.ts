@@ -161,7 +161,9 @@ async function createPart(given: string, header: Buffer, size: number) {
     return { path: target, part, size, inode: (await file.stat({ bigint: true })).ino }
   } catch (error) {
     await rm(part, { force: true })
-    throw error
+    if ((error as NodeJS.ErrnoException).code !== 'EPERM') throw error
+    const reason = `the file system of ${target} takes only whole files, as a mounted bucket may (${(error as Error).message})`
+    throw new Error(`${reason}; write to a disk, and copy the file from there`, { cause: error })
   } finally {
     await file.close()
   }

@@ -18,6 +18,8 @@ interface Disk {
   missesFiles?: boolean
   /** So many calls of `open` fail for the file that is being written. */
   refusals?: number
+  /** Rank 0 cannot set the length of a file. */
+  readonly takesWholeFiles?: boolean
   /** Whether the write with this number is lost, from 0 on. */
   readonly loses?: (write: number) => boolean
 }
@@ -41,7 +43,8 @@ Object.assign(promises, {
   async open(...[name, ...rest]: Parameters<typeof open>) {
     // So a minute passes in some tries.
     skip(3000)
-    if (world.rank === 0) return await open(name, ...rest)
+    const refusing = { truncate: () => Promise.reject(Object.assign(new Error('EPERM'), { code: 'EPERM' })) }
+    if (world.rank === 0) return Object.assign(await open(name, ...rest), disk.takesWholeFiles === true && refusing)
     if (disk.refusals !== undefined && disk.refusals-- > 0) throw new Error('EINVAL')
     if (isMissed(name)) throw new Error('ENOENT')
     const isStale = name === path && disk.staleOpens !== undefined && disk.staleOpens-- > 0
@@ -95,6 +98,11 @@ for (const lost of [0, 2]) {
   deepEqual(readdirSync(directory), ['field.npy', 'old.npy'])
   await world.barrier()
 }
+
+// A bucket of rclone takes only whole files.
+await prepare({ takesWholeFiles: true })
+await rejects(writeArray(path, blockOf(2)), /field\.npy takes only whole files.*write to a disk/)
+await expectBlock(blockOf(1))
 
 // NFS may show the old file for a while, which differs in few bytes.
 const changed = blockOf(1).fill(2, LENGTH / 2, LENGTH / 2 + 1)
