@@ -13,15 +13,8 @@ import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
 import { isIPv6 } from 'node:net'
 import { readOr } from '../errors.ts'
-import {
-  enclosureOf,
-  totalLengthOf,
-  slicesOf,
-  type AgentMessage,
-  type Enclosure,
-  type Entry,
-  type RankMessage,
-} from './control.ts'
+import { enclosureOf, type AgentMessage, type Entry, type RankMessage } from './control.ts'
+import { totalLengthOf, slicesOf, type Enclosure } from './enclosure.ts'
 import type { RankEnvironment } from './environment.ts'
 import type { Protection } from '../transport/zeromq/keys.ts'
 

@@ -7,7 +7,7 @@
  *
  * Tasks take turns in rounds: a round has one call of each task. Ranks take calls by their rounds, and within a round by their ids.
  */
-import { LARGE } from '../protocol/control.ts'
+import { LARGE } from '../protocol/enclosure.ts'
 import { readRecord, ROOMS, writeRecord, type Rooms } from './rooms.ts'
 import { encodeRecord, type Encoded } from './values.ts'
 import type { Source, Work } from './work.ts'

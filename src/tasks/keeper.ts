@@ -3,7 +3,8 @@
  * wait for others, and it has the state if the ranks share no memory. So all of them answer while any rank computes. One rank alone has
  * a Keeper in its own process.
  */
-import type { Elements, Enclosure, StateRequest } from '../protocol/control.ts'
+import type { Elements, StateRequest } from '../protocol/control.ts'
+import type { Enclosure } from '../protocol/enclosure.ts'
 import type { TypedArray } from '../wire/types.ts'
 import type { Item } from './values.ts'
 

@@ -1,7 +1,8 @@
 /** Arrays that ranks share: as memory on one host, or by calls on any hosts. */
 import { constants } from 'node:buffer'
 import { inspect } from 'node:util'
-import { LARGE, type Elements } from '../protocol/control.ts'
+import type { Elements } from '../protocol/control.ts'
+import { LARGE } from '../protocol/enclosure.ts'
 import { session } from '../bootstrap/world.ts'
 import { MpiError, world, type Communicator, type TypedArray } from '../index.ts'
 import { loadNative, type Mutex, type Native } from '../transport/native.ts'

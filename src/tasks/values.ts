@@ -3,7 +3,7 @@
  * record is two words, the type of the value and the length of the record, and then the bytes of the value.
  */
 import * as fs from 'node:fs'
-import { LARGE, totalLengthOf, SLICE, slicesOf, takeFirst, type Enclosure } from '../protocol/control.ts'
+import { LARGE, totalLengthOf, SLICE, slicesOf, takeFirst, type Enclosure } from '../protocol/enclosure.ts'
 import { loadNative } from '../transport/native.ts'
 import { bodyOf } from '../wire/body.ts'
 import { Codec } from '../wire/codec.ts'

@@ -5,7 +5,7 @@ import type { Keys, Protection } from '../../transport/zeromq/keys.ts'
 import { Hub, Spoke, type Frames } from '../../transport/zeromq/sockets.ts'
 import { hostOf, portOf } from './addresses.ts'
 import { Framing, Heartbeat, HeartbeatEcho, Lease, decode } from '../../protocol/agents.ts'
-import { slicesOf, takeFirst } from '../../protocol/control.ts'
+import { slicesOf, takeFirst } from '../../protocol/enclosure.ts'
 import type { AgentStart, Order, Received, Report, StreamMessage } from '../../protocol/agents.ts'
 
 /** The longest string of V8, and so the longest document. */

@@ -8,11 +8,11 @@ import {
   ControlWriter,
   encodeLine,
   enclosureOf,
-  totalLengthOf,
   LineDecoder,
   type AgentMessage,
   type RankMessage,
 } from '../../../src/protocol/control.ts'
+import { totalLengthOf } from '../../../src/protocol/enclosure.ts'
 import { cpuSecondsOf } from '../../support/cpu.ts'
 
 const MESSAGES: readonly (RankMessage | AgentMessage)[] = [

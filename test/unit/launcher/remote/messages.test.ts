@@ -1,6 +1,7 @@
 import { expect } from 'chai'
 import { decode, Framing, type Order, type Report } from '../../../../src/protocol/agents.ts'
-import { enclosureOf, totalLengthOf, type RankMessage } from '../../../../src/protocol/control.ts'
+import { enclosureOf, type RankMessage } from '../../../../src/protocol/control.ts'
+import { totalLengthOf } from '../../../../src/protocol/enclosure.ts'
 
 /** All that the other side receives. */
 function arrivalsOf(message: Order | Report, bytes?: Buffer, [sender, receiver] = [new Framing(), new Framing()]) {
