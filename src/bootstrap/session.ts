@@ -274,6 +274,7 @@ export class RankSession {
       case 'entry':
       case 'refused':
       case 'farewell':
+      case 'resend':
       case 'signal':
         // Have been received before, or by the agent.
         return

@@ -300,6 +300,7 @@ export class Job {
     switch (message.type) {
       case 'join':
       case 'rank':
+      case 'resent':
       case 'exit':
         return
       case 'open':

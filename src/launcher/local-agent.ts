@@ -9,9 +9,9 @@ import { connect, type Server, type Socket } from 'node:net'
 import { availableParallelism, totalmem } from 'node:os'
 import { Readable } from 'node:stream'
 import { readOr } from '../errors.ts'
-import { ControlWriter, LineDecoder, encodeLine } from '../protocol/control.ts'
+import { ControlWriter, LineDecoder, encodeLine, enclosureOf } from '../protocol/control.ts'
 import type { AgentMessage, FoundAddress, Network, RankMessage, Write } from '../protocol/control.ts'
-import type { OnProgress } from '../protocol/enclosure.ts'
+import type { Enclosure, OnProgress } from '../protocol/enclosure.ts'
 import { writeEnvironment, type RankEnvironment } from '../protocol/environment.ts'
 import { acceptRanks, controlPathOf, isWindows, signalWindows } from '../protocol/windows.ts'
 import { loadNative } from '../transport/native.ts'
@@ -388,32 +388,40 @@ function closeWhenSilent(stream: Socket): NodeJS.Timeout {
 export class ControlChannel {
   readonly #socket: Socket
   readonly #writer: ControlWriter
+  readonly #onMessage: (message: RankMessage) => void
   readonly #onProgress: OnProgress | undefined
+  /** A request whose bytes the rank is to send again, and all messages since. */
+  readonly #held: RankMessage[] = []
   /** Resolves when the rank's end is closed. */
   readonly closed: Promise<void>
 
   /** @param onMessage also gets `broken` for data that is not the protocol. Later messages are ignored. */
   constructor(socket: Socket, onMessage: (message: RankMessage) => void, onProgress?: OnProgress, write?: Write) {
     this.#socket = socket
+    this.#onMessage = onMessage
     this.#onProgress = onProgress
     this.#writer = new ControlWriter(socket, write)
-    const decoder = new LineDecoder<RankMessage>(onMessage, onProgress)
+    const decoder = new LineDecoder<RankMessage>((message) => this.#hear(message), onProgress)
     socket.on('data', (bytes: Buffer) => {
       try {
         decoder.push(bytes)
       } catch (error) {
         socket.destroy()
         const { code, message } = error as NodeJS.ErrnoException
-        const reason =
-          code === 'EMFILE'
-            ? 'the process that has started it has no free descriptor to read its value with: raise the limit (ulimit -n)'
-            : `its control channel ${code === undefined ? 'carries junk' : 'cannot be read'}: ${message}`
+        const reason = `its control channel ${code === undefined ? 'carries junk' : 'cannot be read'}: ${message}`
         onMessage({ type: 'broken', reason })
       }
     })
     // A killed rank may reset the connection, which closes it too.
     socket.on('error', () => {})
-    this.closed = new Promise((resolve) => socket.once('end', resolve).once('close', resolve))
+    this.closed = new Promise((resolve) => {
+      const onClosed = (): void => {
+        // The rank has ended, so nobody waits for the requests whose bytes are missing.
+        for (const message of this.#held.splice(0)) if (!lacksBytes(message)) onMessage(message)
+        resolve()
+      }
+      socket.once('end', onClosed).once('close', onClosed)
+    })
   }
 
   send(messages: readonly AgentMessage[]): void {
@@ -429,6 +437,23 @@ export class ControlChannel {
   destroy(): void {
     this.#socket.destroy()
   }
+
+  /**
+   * Passes messages on in their order. This process cannot read the file of a request if it has changed its user or has no free
+   * descriptor, or if the rank is in a container.
+   */
+  #hear(message: RankMessage): void {
+    const held = this.#held
+    if (message.type === 'resent')
+      Object.assign(enclosureOf(held[0] as RankMessage) as Enclosure, { pieces: message.pieces, file: undefined })
+    else held.push(message)
+    if (lacksBytes(message)) this.send([{ type: 'resend', file: enclosureOf(message)?.file }])
+    while (held[0] !== undefined && !lacksBytes(held[0])) this.#onMessage(held.shift() as RankMessage)
+  }
+}
+
+function lacksBytes(message: RankMessage): boolean {
+  return typeof enclosureOf(message)?.pieces === 'number'
 }
 
 /** Whether a signal has stopped this process. False if a debugger has. */

@@ -21,7 +21,7 @@ import type { Protection } from '../transport/zeromq/keys.ts'
 export type StreamName = 'stdout' | 'stderr'
 
 /** Both sides must have the same. */
-export const PROTOCOL = 7
+export const PROTOCOL = 8
 
 /** The one line that the agent of a host reads on its stdin: where the launcher is, and the keys to connect. */
 export interface AgentStart {

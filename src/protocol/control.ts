@@ -41,6 +41,8 @@ export type RankMessage =
   | { readonly type: 'cut'; readonly peer: number; readonly reason: string }
   /** A request to whatever runs beside the ranks, see JobRequest.onRequest. Answered by `answer`, at once or later. */
   | { readonly type: 'request'; readonly number: number; readonly content: unknown }
+  /** The answer to `resend`. */
+  | ({ readonly type: 'resent' } & Enclosure)
   /** I wait for messages, and it seems that nothing else can wake me. */
   | { readonly type: 'blocked' }
   /** I was wrong, or something has happened since. */
@@ -91,6 +93,8 @@ export type AgentMessage =
   | { readonly type: 'signal'; readonly signal: NodeJS.Signals }
   | { readonly type: 'saving'; readonly order: SavingOrder }
   | { readonly type: 'answer'; readonly number: number; readonly content: unknown }
+  /** I cannot read the file of your request: send its bytes on this channel. */
+  | ({ readonly type: 'resend' } & Pick<Enclosure, 'file'>)
   // To ranks that another launcher has started:
   /** That launcher calls you so. */
   | { readonly type: 'place'; readonly rank: number; readonly size: number }
@@ -156,6 +160,7 @@ export interface Elements extends Enclosure {
 }
 
 export function enclosureOf(message: RankMessage | AgentMessage): Enclosure | undefined {
+  if (message.type === 'resent') return message
   if (message.type === 'answer') return message.content as Enclosure | undefined
   if (message.type !== 'request') return undefined
   const { values, reply } = message.content as { readonly values?: readonly Enclosure[]; readonly reply?: Enclosure }
@@ -163,10 +168,8 @@ export function enclosureOf(message: RankMessage | AgentMessage): Enclosure | un
 }
 
 const NEWLINE = 10
-/** The errors of a file in /proc whose process ends or has ended. */
-const GONE = ['ENOENT', 'ESRCH', 'EACCES', 'EPERM']
 
-/** Cuts a stream of bytes into messages, whatever the chunks. */
+/** Cuts a stream of bytes into messages, whatever the chunks. A request whose file cannot be read keeps the number of its `pieces`. */
 export class LineDecoder<T> {
   readonly #handle: (message: T) => void
   readonly #onProgress: OnProgress | undefined
@@ -210,7 +213,7 @@ export class LineDecoder<T> {
   }
 
   #read(message: T): void {
-    const { pieces, text, following, path = '' } = enclosureOf(message as RankMessage) ?? {}
+    const { pieces, text, following, file } = enclosureOf(message as RankMessage) ?? {}
     if (pieces === undefined) return this.#handle(message)
     if (text !== undefined) return this.#finish(message, [Buffer.from(text, 'base64')])
     if (following !== undefined) {
@@ -221,18 +224,17 @@ export class LineDecoder<T> {
     }
     let taken: Uint8Array[]
     try {
-      taken = takePieces(path, this.#onProgress)
+      taken = takePieces(file, this.#onProgress)
     } catch (error) {
-      if (!GONE.includes((error as NodeJS.ErrnoException).code ?? '')) throw error
-      // The rank has died, and its request with it.
-      return
+      if ((message as RankMessage).type !== 'request') throw error
+      return this.#handle(message)
     }
     this.#finish(message, taken)
   }
 
   #finish(message: T, pieces: readonly Uint8Array[]): void {
     const enclosure = enclosureOf(message as RankMessage) as Enclosure
-    Object.assign(enclosure, { pieces, text: undefined, following: undefined, path: undefined })
+    Object.assign(enclosure, { pieces, text: undefined, following: undefined, file: undefined })
     this.#handle(message)
   }
 }
@@ -368,7 +370,10 @@ export class ControlWriter {
 export class ControlClient {
   readonly #socket: Socket
   readonly #writer: ControlWriter
-  readonly #decoder = new LineDecoder<AgentMessage>((message) => this.#messages.push(message))
+  readonly #decoder = new LineDecoder<AgentMessage>((message) => {
+    if (message.type !== 'resend') this.#messages.push(message)
+    else this.#writer.write(encodeLine({ type: 'resent', pieces: takePieces(message.file) }))
+  })
   /** Messages that have arrived and were not passed on yet. */
   readonly #messages: AgentMessage[] = []
   #onMessage: ((message: AgentMessage) => void) | undefined

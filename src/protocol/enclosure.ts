@@ -3,6 +3,7 @@
  * or follow the document.
  */
 import { closeSync, ftruncateSync, openSync, readSync, writeFileSync } from 'node:fs'
+import type { FileOffer } from '../transport/shared-memory/memory-file.ts'
 
 /** A value of a request or an answer that may have bytes. */
 export interface Enclosure {
@@ -13,7 +14,7 @@ export interface Enclosure {
   /** Many bytes for which there is no file follow the line. This is their number. */
   following?: number | undefined
   /** A file for the bytes of the request, and then for those of its answer. The rank has it open. */
-  readonly path?: string | undefined
+  readonly file?: FileOffer | undefined
 }
 
 /** From so many bytes on, a file is quicker than text. */
@@ -48,7 +49,7 @@ export type OnProgress = () => void
 
 /** Returns the pieces that must follow the line. */
 export function enclose(enclosure: Enclosure, onProgress?: OnProgress): readonly Uint8Array[] {
-  const { pieces, path = '' } = enclosure
+  const { pieces, file } = enclosure
   if (typeof pieces !== 'object') return []
   enclosure.pieces = pieces.length
   const bytes = totalLengthOf(pieces)
@@ -58,40 +59,50 @@ export function enclose(enclosure: Enclosure, onProgress?: OnProgress): readonly
   }
   const slices = slicesOf(pieces)
   try {
-    withFile(path, 'w', (file) => {
+    withFile(file, (descriptor, start) => {
+      // An earlier attempt may have written a part.
+      ftruncateSync(descriptor, start)
       for (const slice of slices) {
-        writeFileSync(file, slice)
+        writeFileSync(descriptor, slice)
         onProgress?.()
       }
     })
     return []
   } catch {
-    // There is no file, or its rank has died.
+    // There is no file, or this process cannot open it.
     enclosure.following = bytes
     return slices
   }
 }
 
-/** Empties the file, because its rank may keep it open for long. */
-export function takePieces(path: string, onProgress?: OnProgress): Uint8Array[] {
+/** Removes the bytes from the file, because its rank may keep it open for long. */
+export function takePieces(file: FileOffer | undefined, onProgress?: OnProgress): Uint8Array[] {
   const pieces: Uint8Array[] = []
-  withFile(path, 'r+', (file) => {
+  withFile(file, (descriptor, start) => {
     for (let length = PIECE; length === PIECE;) {
       const piece = Buffer.allocUnsafeSlow(PIECE)
-      length = readSync(file, piece)
+      length = readSync(descriptor, piece)
       pieces.push(piece.subarray(0, length))
       onProgress?.()
     }
-    ftruncateSync(file)
+    ftruncateSync(descriptor, start)
   })
   return pieces
 }
 
-function withFile(path: string, flags: string, use: (file: number) => void): void {
-  const file = openSync(path, flags)
+/**
+ * Opens the file at `start`, behind the bytes that identify it. If the rank is in a container, its path may lead to the file of another
+ * process, which must not be changed.
+ */
+function withFile(file: FileOffer | undefined, use: (descriptor: number, start: number) => void): void {
+  const { path = '', content = '' } = file ?? {}
+  const descriptor = openSync(path, 'r+')
   try {
-    use(file)
+    const found = Buffer.alloc(content.length)
+    readSync(descriptor, found)
+    if (found.toString() !== content) throw new Error(`${path} is the file of another process`)
+    use(descriptor, content.length)
   } finally {
-    closeSync(file)
+    closeSync(descriptor)
   }
 }

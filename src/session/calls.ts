@@ -5,11 +5,11 @@ import { packItem, unpackItem, type Item } from '../tasks/values.ts'
 import { placeOfRun, textOf, type FunctionText } from './text.ts'
 
 export type RankRequest =
-  /** Answered with the next call. `path`: a file for large values. `context`: from one rank, the number of the call's communicator. */
+  /** Answered with the next call. `file`: for large values. `context`: from one rank, the number of the call's communicator. */
   | {
       readonly type: 'next'
       readonly size: number
-      readonly path: string | undefined
+      readonly file: Item['file']
       readonly context: number | undefined
     }
   /**
@@ -56,7 +56,7 @@ type RankAnswer = (content: unknown) => void
 
 /** Requests of a rank that wait for an answer, where it waits although its call has failed, and the error that has ended it. */
 interface SessionRank {
-  next?: { readonly answer: RankAnswer; readonly path: string | undefined } | undefined
+  next?: { readonly answer: RankAnswer; readonly file: Item['file'] } | undefined
   done?: RankAnswer | undefined
   watch?: { readonly answer: RankAnswer; readonly call: number } | undefined
   place?: string | undefined
@@ -97,7 +97,7 @@ export class SessionCalls {
     this.#ranks.set(number, rank)
     switch (request.type) {
       case 'next':
-        rank.next = { answer, path: request.path }
+        rank.next = { answer, file: request.file }
         this.#size = request.size
         this.#context = request.context ?? this.#context
         this.#begin()
@@ -144,9 +144,9 @@ export class SessionCalls {
     this.#current = call
     this.#number++
     for (const rank of ranks) {
-      const { answer, path } = rank.next as NonNullable<SessionRank['next']>
+      const { answer, file } = rank.next as NonNullable<SessionRank['next']>
       rank.next = undefined
-      answer({ ...call.item, path, call: this.#number, context: this.#context } satisfies NextCall)
+      answer({ ...call.item, file, call: this.#number, context: this.#context } satisfies NextCall)
     }
   }
 

@@ -107,17 +107,17 @@ process.on('exit', (code) => {
 // Modules in TypeScript, and modules that cannot find zmpi, are loaded like those of a program.
 await import('../typescript/loader.ts')
 await prepareCompiler()
-const path = createFile()?.offer.path
+const file = createFile()?.offer
 void watchOthers()
 for (;;) {
   // A rank has only its share of the numbers for communicators, so the ranks take turns.
   const context = ended % size === rank ? session.contexts.choose() : undefined
-  const next = (await ask({ type: 'next', size, path, context })) as NextCall
+  const next = (await ask({ type: 'next', size, file, context })) as NextCall
   const body = unpackItem(next) as CallBody
   world = worldOf(next.context)
   begun = next.call
   const timer = watchFunction(begun, body.work)
-  const reply = { ...(await outcomeOf(body)), path }
+  const reply = { ...(await outcomeOf(body)), file }
   clearTimeout(timer)
   ended = begun
   // This rank waits for the others, which may wait for it.

@@ -3,6 +3,7 @@
  * wakes ranks that wait. Else the launcher keeps it (see Keeper).
  */
 import { channel } from 'node:diagnostics_channel'
+import { hostname } from 'node:os'
 import { session } from '../bootstrap/world.ts'
 import { nextTurn } from '../globals.ts'
 import { world, type Communicator } from '../index.ts'
@@ -131,7 +132,8 @@ export async function share(
   /** World ranks, and a name that nothing else has. */
   readonly members: { readonly name: string; readonly ranks: readonly number[] }
   readonly file: number | undefined
-  readonly isSpread: boolean
+  /** Why a rank cannot open the file: it is on another host, or the system denies it. */
+  readonly obstacle?: 'host' | 'access' | undefined
   readonly memory: ArrayBuffer | undefined
   readonly words: { readonly words: Float64Array; readonly mutex: Mutex } | undefined
 }> {
@@ -155,15 +157,17 @@ async function shareAmong(ranks: Communicator, parts: SharedParts): ReturnType<t
     ...(own.words && { words: own.words }),
   }
   const has = [file !== undefined, memory !== undefined, words !== undefined] as const
-  const all = await agree(ranks, Promise.resolve({ rank: world.rank, number: made++, has })).catch((error: unknown) => {
+  const facts = { rank: world.rank, number: made++, has, isNear: offered.offer?.host === hostname() }
+  const all = await agree(ranks, Promise.resolve(facts)).catch((error: unknown) => {
     closeFile(file)
     throw error
   })
   const isEverywhere = (index: number): boolean => all.every((each) => each.has[index] === true)
+  const obstacle = all.every(({ isNear }) => isNear) ? 'access' : 'host'
   return {
     members: { name: `${all[0]?.rank},${all[0]?.number}`, ranks: all.map(({ rank }) => rank) },
     file: isEverywhere(0) ? file : closeFile(file),
-    isSpread: offered.offer !== undefined && !isEverywhere(0),
+    obstacle: offered.offer === undefined || isEverywhere(0) ? undefined : obstacle,
     memory: isEverywhere(1) ? memory : undefined,
     words: isEverywhere(2) ? words : undefined,
   }
@@ -264,7 +268,7 @@ export async function create(kind: 'counter' | 'lock' | 'queue', communicator: C
         const { count, gone } = endings
         const make = () => changes[how](pooled.id ?? world.rank, gone, value as never)
         const exchange = isInMemory || kind !== 'queue' ? undefined : createFile()
-        const sent = exchange ? { ...(value as Item), path: exchange.offer.path } : value
+        const sent = exchange ? { ...(value as Item), file: exchange.offer } : value
         const result = mutex ? mutex(make) : await ask(how, gone, sent)
         closeFile(exchange?.file)
         const isWaiting = mustWait(result)

@@ -266,13 +266,13 @@ function keep(members: readonly number[], keeper: Keeper): Kept {
 function keepArray(type: string, length: number): Kept {
   const Type = Reflect.get(globalThis, type) as new (length: number | ArrayBuffer) => TypedArray
   const changes = createArrayChanges(new Type(length))
-  /** @param path a file for the answer, see Enclosure */
+  /** @param file for the answer, see Enclosure */
   const make =
     (how: ArrayChange) =>
-    (_rank: number, start: number, path: string | undefined, { count, pieces }: Elements): Enclosure => {
+    (_rank: number, start: number, file: Enclosure['file'], { count, pieces }: Elements): Enclosure => {
       const bytes = typeof pieces === 'object' ? new Uint8Array(Buffer.concat(pieces)) : undefined
       const { buffer } = changes[how](start, (count ?? new Type((bytes as Uint8Array<ArrayBuffer>).buffer)) as never)
-      return { pieces: [new Uint8Array(buffer)], path }
+      return { pieces: [new Uint8Array(buffer)], file }
     }
   return { get: make('get'), put: make('put'), add: make('add'), swap: make('swap') }
 }

@@ -29,6 +29,10 @@ interface Answer {
   readonly isInMemory: boolean | undefined
 }
 
+const FAR_POOL = 'a pool on another host; start the pool on the host of its ranks'
+const CLOSED_POOL =
+  'a pool whose memory it may not open; let the program keep its user, and give its Node no capabilities by setcap'
+
 /** Called on a rank. From now on, what it shares on `world` is the pool's. */
 export function shareWithPool(id: number, isReplacement: boolean): void {
   let made = 0
@@ -39,13 +43,6 @@ export function shareWithPool(id: number, isReplacement: boolean): void {
     if (other !== undefined) {
       const text = `rank ${world.rank} calls ${call} where another rank of the pool has called ${other}`
       throw new Error(`${text}; let the module make them when it is loaded, in the same order on every rank`)
-    }
-    // The pool's process cannot keep a shared array for another host. The first ranks can make it, if they are all on that host.
-    if (isSpread && call.startsWith('sharedArray')) {
-      if (!isReplacement || world.size === 1) return undefined
-      throw new Error(
-        `a new rank cannot get ${call} from a pool on another host; start the pool on the host of its ranks, or use remoteArray`,
-      )
     }
     const members = { name: `pool ${wish.number}`, ranks: Array.from({ length: world.size }, (_, rank) => rank) }
     const { file, memory, words } = openParts(offered, parts.bytes)
@@ -58,7 +55,13 @@ export function shareWithPool(id: number, isReplacement: boolean): void {
         `${text}; next: if the program changes its user, do that before startPool(); else raise ulimit -n`,
       )
     }
-    return { members, isSpread, file, memory, words: isInMemory ? words : undefined }
+    // The pool's process cannot keep this shared array. The first ranks can make it, if they are all on one host.
+    if (!isInMemory && call.startsWith('sharedArray')) {
+      closeFile(file)
+      if (!isReplacement || world.size === 1) return undefined
+      throw new Error(`a new rank cannot get ${call} from ${isSpread ? FAR_POOL : CLOSED_POOL}, or use remoteArray`)
+    }
+    return { members, file, memory, words: isInMemory ? words : undefined }
   }
 }
 

@@ -188,7 +188,7 @@ export class RankProcess implements Worker {
 
   exchange({ reply, offset }: Exchange, answer: (bytes: Enclosure) => void): void {
     if (reply.pieces === undefined) {
-      this.#answer = (pieces) => answer({ pieces, path: reply.path })
+      this.#answer = (pieces) => answer({ pieces, file: reply.file })
       return this.#flush()
     }
     answer({})

@@ -52,7 +52,7 @@ export async function sharedArray<A extends TypedArray>(
   }
   const bytes = bytesToMap(type.BYTES_PER_ELEMENT, length)
   const call = `sharedArray(${type.name}, ${length})`
-  const { file, memory, isSpread } = await share(call, communicator, { bytes })
+  const { file, memory, obstacle } = await share(call, communicator, { bytes })
   closeFile(file)
   if (memory !== undefined) {
     const release = (loadNative() as Native).unmapper(memory)
@@ -61,7 +61,11 @@ export async function sharedArray<A extends TypedArray>(
     sharedMemory.add(memory)
     return new type(memory, 0, length)
   }
-  if (isSpread)
+  if (obstacle === 'access')
+    throw new RangeError(
+      `ranks of ${communicator.name} cannot open each other's memory through /proc; legal: ranks of one user in one container, with free descriptors, or remoteArray`,
+    )
+  if (obstacle === 'host')
     throw new RangeError(
       `ranks of ${communicator.name} are on several hosts; legal: ranks of one host (splitByHost), or remoteArray`,
     )
@@ -117,8 +121,8 @@ async function shareElements<A extends TypedArray>(
   const size = type.BYTES_PER_ELEMENT
   const bytes = bytesToMap(size, length)
   const call = `remoteArray(${type.name}, ${length})`
-  const { members, file, words, memory } = await share(call, communicator, { hasWords: true, bytes })
-  closeFile(file)
+  const { members, file: mapped, words, memory } = await share(call, communicator, { hasWords: true, bytes })
+  closeFile(mapped)
   if (words !== undefined && memory !== undefined) {
     unreachable.register(memory, (loadNative() as Native).unmapper(memory))
     return inMemory(new type(memory, 0, length), words.mutex)
@@ -131,9 +135,9 @@ async function shareElements<A extends TypedArray>(
   void ask('create', members.ranks, type.name, length)
   const change: Access<A>['change'] = async (how, start, what) => {
     const exchange = (typeof what === 'number' ? what : what.length) * size < LARGE ? undefined : createFile()
-    const path = exchange?.offer.path
-    const elements: Elements = typeof what === 'number' ? { count: what, path } : { pieces: [bytesOf(what)], path }
-    const { pieces } = (await ask(how, start, path, elements)) as { readonly pieces: readonly Uint8Array[] }
+    const file = exchange?.offer
+    const elements: Elements = typeof what === 'number' ? { count: what, file } : { pieces: [bytesOf(what)], file }
+    const { pieces } = (await ask(how, start, file, elements)) as { readonly pieces: readonly Uint8Array[] }
     closeFile(exchange?.file)
     const { buffer } = new Uint8Array(Buffer.concat(pieces))
     return new type(buffer, 0, buffer.byteLength / size)

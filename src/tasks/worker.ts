@@ -299,7 +299,7 @@ function overControl(): Stream {
   /** @param bytes without them, the answer has some */
   const ask = async (bytes?: Buffer): Promise<void> => {
     const made = bytes === undefined || bytes.length >= LARGE ? createFile() : undefined
-    const reply = { pieces: bytes && [bytes], path: made?.offer.path }
+    const reply = { pieces: bytes && [bytes], file: made?.offer }
     const answer = session.ask({ kind: 'exchange', reply, offset: sent } satisfies Exchange)
     sent += bytes?.length ?? 0
     const { pieces = [] } = (await answer) as Enclosure

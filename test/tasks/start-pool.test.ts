@@ -190,7 +190,7 @@ describe('a pool that a program starts', function () {
     'passes the error of a task on that has leaked',
     'replaces a rank that cannot measure its memory',
     'passes errors of a session on',
-    'names the cause if a large result of a session cannot be read',
+    'passes large values of a session on',
     'names the cause if a message cannot be encoded, and encodes it later',
   ])
     it(`without a free descriptor, ${check} @more`, async () => {

@@ -88,10 +88,10 @@ const checks: Record<string, () => Promise<void>> = {
     await withFree(0, () => rejects(session.run(leaking), { code: 'EMFILE' }))
   },
 
-  async 'names the cause if a large result of a session cannot be read'() {
+  async 'passes large values of a session on'() {
     await using session = await startSession({ ranks: 1 })
-    const large = (): Promise<unknown> => session.run(() => new Uint8Array(100_000))
-    await withFree(0, () => rejects(large, { code: 'ERR_RANK_FAILED', message: /no free descriptor/ }))
+    const bytes = new Uint8Array(1_000_000).map((_, i) => i % 251)
+    await withFree(0, async () => deepEqual(await session.run((_, own) => own, bytes), [bytes]))
   },
 
   async 'names the cause if a message cannot be encoded, and encodes it later'() {

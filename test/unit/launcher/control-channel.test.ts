@@ -4,7 +4,7 @@ import { closeSync, mkdtempSync, openSync, readFileSync, rmSync } from 'node:fs'
 import { Socket } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import type { RankMessage } from '../../../src/protocol/control.ts'
+import { enclosureOf, type RankMessage } from '../../../src/protocol/control.ts'
 import { ControlChannel } from '../../../src/launcher/local-agent.ts'
 
 /** Resolves with what the channel hears of a shell script, whose descriptor 3 leads to it. */
@@ -38,6 +38,29 @@ describe("the agent's end of a control channel", () => {
       'n=0; while read -r line <&3; do n=$((n+1)); [ $n = 300 ] && break; done; echo "{\\"type\\":\\"abort\\",\\"code\\":$n}" >&3'
     const heard = await hear(script, (channel) => channel.send(messages))
     expect(heard).to.deep.equal([{ type: 'abort', code: 300 }])
+  })
+
+  describe('with a request whose file it cannot read', () => {
+    const file = { host: '', path: '/proc/0/fd/3', content: '4711' }
+    const say = (message: RankMessage): string => `echo '${JSON.stringify(message)}' >&3;`
+    const request = (number: number): string =>
+      say({ type: 'request', number, content: { reply: { pieces: 1, file } } })
+    const resend = (text: string): string => `read -r _ <&3; ${say({ type: 'resent', pieces: 1, text: btoa(text) })}`
+
+    it('asks for the bytes, and keeps the order of the messages', async () => {
+      const script = request(0) + say({ type: 'blocked' }) + request(1) + resend('one') + resend('two')
+      const heard = await hear(script, () => {})
+      expect(heard.map((message) => String(enclosureOf(message)?.pieces ?? message.type))).to.deep.equal([
+        'one',
+        'blocked',
+        'two',
+      ])
+    })
+
+    it('hears what a rank has said behind it before its end', async () => {
+      const last = { type: 'abort', code: 3 } as const
+      expect(await hear(request(0) + say(last), () => {})).to.deep.equal([last])
+    })
   })
 
   it('writes nothing once it is closed, whoever has its descriptor then', async () => {

@@ -1,5 +1,5 @@
 import { expect } from 'chai'
-import { mkdtempSync, rmSync, statSync } from 'node:fs'
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { Socket } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -51,15 +51,16 @@ describe('control channel', () => {
   for (const length of [0, 3, 16 * 1024, 1_000_000])
     it(`passes on ${length} bytes that belong to a request and its answer`, () => {
       const directory = mkdtempSync(join(tmpdir(), 'control-'))
-      const path = join(directory, 'file')
+      const file = { host: '', path: join(directory, 'file'), content: '4711' }
+      writeFileSync(file.path, file.content)
       const item = () => ({ pieces: [new Uint8Array(length).fill(10), Buffer.from('end')] })
       const read: (RankMessage | AgentMessage)[] = []
       const decoder = new LineDecoder<RankMessage | AgentMessage>((message) => read.push(message))
-      decoder.push(streamOf({ type: 'request', number: 0, content: { values: [[], { ...item(), path }] } }))
-      decoder.push(streamOf({ type: 'answer', number: 0, content: { ...item(), path } }))
+      decoder.push(streamOf({ type: 'request', number: 0, content: { values: [[], { ...item(), file }] } }))
+      decoder.push(streamOf({ type: 'answer', number: 0, content: { ...item(), file } }))
       // Without a file
       decoder.push(streamOf({ type: 'answer', number: 1, content: item() }))
-      expect(statSync(path, { throwIfNoEntry: false })?.size ?? 0, 'bytes left in the file').to.equal(0)
+      expect(readFileSync(file.path, 'utf8'), 'bytes left in the file').to.equal(file.content)
       rmSync(directory, { recursive: true })
       const bytes = read.map((message) => Buffer.concat(enclosureOf(message)?.pieces as Uint8Array[]))
       expect(bytes.map((each) => each.equals(Buffer.concat(item().pieces)))).to.deep.equal([true, true, true])
@@ -110,19 +111,19 @@ describe('control channel', () => {
     expect(Buffer.concat(enclosureOf(request)?.pieces as Buffer[]).equals(bytes.fill(1))).to.equal(true)
   })
 
-  it('drops a request of a rank that has died with the bytes', () => {
-    const read: unknown[] = []
-    const decoder = new LineDecoder<RankMessage>((message) => read.push(message))
-    decoder.push(
-      Buffer.from('{"type":"request","number":0,"content":{"values":[{"pieces":1,"path":"/proc/0/fd/3"}]}}\n'),
-    )
-    expect(read).to.deep.equal([])
-  })
-
-  it('does not drop a request whose file cannot be read for another reason', () => {
-    const decoder = new LineDecoder<RankMessage>(() => {})
-    const line = '{"type":"request","number":0,"content":{"values":[{"pieces":1,"path":"/"}]}}\n'
-    expect(() => decoder.push(Buffer.from(line))).to.throw('EISDIR')
+  it('neither reads nor changes the file of another process, to which the path of a rank in a container leads', () => {
+    const directory = mkdtempSync(join(tmpdir(), 'control-'))
+    const file = { host: '', path: join(directory, 'file'), content: '4711' }
+    writeFileSync(file.path, 'the work of a week')
+    const read: (RankMessage | AgentMessage)[] = []
+    const decoder = new LineDecoder<RankMessage | AgentMessage>((message) => read.push(message))
+    const bytes = Buffer.alloc(20_000, 1)
+    decoder.push(streamOf({ type: 'answer', number: 0, content: { pieces: [bytes], file } }))
+    decoder.push(streamOf({ type: 'request', number: 0, content: { reply: { pieces: 1, file } } }))
+    const left = readFileSync(file.path, 'utf8')
+    rmSync(directory, { recursive: true })
+    expect(left).to.equal('the work of a week')
+    expect(read.map((message) => enclosureOf(message)?.pieces)).to.deep.equal([[bytes], 1])
   })
 
   it('says nothing of a message whose end has not come', () => {

@@ -61,7 +61,7 @@ class FakeRank {
   #ask(): void {
     const call = this.#asked++
     const context = call % this.#size === this.#rank ? 100 + this.#rank + 1000 * call : undefined
-    const request = { type: 'next', size: this.#size, path: undefined, context } satisfies RankRequest
+    const request = { type: 'next', size: this.#size, file: undefined, context } satisfies RankRequest
     this.#calls.receive(this.#rank, request, (answer) => (this.next = answer as NextCall))
   }
 }
