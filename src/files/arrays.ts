@@ -160,6 +160,8 @@ async function createPart(given: string, header: Buffer, size: number) {
     await file.write(header, 0, header.length, 0)
     return { path: target, part, size, inode: (await file.stat({ bigint: true })).ino }
   } catch (error) {
+    // A bucket gets the file when it is closed, even if it was removed before.
+    await file.close().catch(() => {})
     await rm(part, { force: true })
     if ((error as NodeJS.ErrnoException).code !== 'EPERM') throw error
     const reason = `the file system of ${target} takes only whole files, as a mounted bucket may (${(error as Error).message})`

@@ -38,13 +38,26 @@ Object.assign(fs, {
     return openSync(...words)
   },
 })
+
+/** A file that cannot be given a length, and that is uploaded when it is closed. */
+function inBucket(name: fs.PathLike, file: promises.FileHandle): promises.FileHandle {
+  const close = file.close.bind(file)
+  return Object.assign(file, {
+    truncate: () => Promise.reject(Object.assign(new Error('EPERM'), { code: 'EPERM' })),
+    async close() {
+      if (file.fd !== -1) writeFileSync(name, '')
+      await close()
+    },
+  })
+}
+
 Object.assign(promises, {
   statfs: () => Promise.resolve({ type: disk.isNfs === true ? 0x6969 : 0x6573_5546 }),
   async open(...[name, ...rest]: Parameters<typeof open>) {
     // So a minute passes in some tries.
     skip(3000)
-    const refusing = { truncate: () => Promise.reject(Object.assign(new Error('EPERM'), { code: 'EPERM' })) }
-    if (world.rank === 0) return Object.assign(await open(name, ...rest), disk.takesWholeFiles === true && refusing)
+    if (world.rank === 0)
+      return disk.takesWholeFiles === true ? inBucket(name, await open(name, ...rest)) : open(name, ...rest)
     if (disk.refusals !== undefined && disk.refusals-- > 0) throw new Error('EINVAL')
     if (isMissed(name)) throw new Error('ENOENT')
     const isStale = name === path && disk.staleOpens !== undefined && disk.staleOpens-- > 0
@@ -102,6 +115,7 @@ for (const lost of [0, 2]) {
 // A bucket of rclone takes only whole files.
 await prepare({ takesWholeFiles: true })
 await rejects(writeArray(path, blockOf(2)), /field\.npy takes only whole files.*write to a disk/)
+if (world.rank === 0) deepEqual(existsSync(`${path}.part`), false)
 await expectBlock(blockOf(1))
 
 // NFS may show the old file for a while, which differs in few bytes.
