@@ -271,7 +271,9 @@ export class Looks {
       this.#post({ kind: 'complete' })
     } else {
       const what = `the state before step ${this.#meeting} could not be saved: rank ${broken}: ${all[broken]?.problem}`
-      say(`warning: ${what}; the job goes on, and older versions stay`)
+      const isFull = /ENOSPC|EDQUOT/.test(what)
+      const next = isFull ? 'make room for three versions of the state in' : 'let that rank write to'
+      say(`warning: ${what}; older versions stay; next: ${next} ${this.#directory}`)
     }
     if (this.#ranks[0]?.here === this.#meeting) this.#settle()
     else this.#run()

@@ -9,6 +9,8 @@ class PlayedRank {
   readonly saved: number[] = []
   end: number | undefined
   hasLeft = false
+  /** Why it cannot save. */
+  problem: string | undefined
   readonly #count: number
   readonly #report: (report: SavingReport) => void
   #limit = 0
@@ -48,7 +50,7 @@ class PlayedRank {
     }
     if (order.kind === 'save') {
       this.saved.push(this.step)
-      this.#report({ kind: 'saved', isChanged: true, common: 0 })
+      this.#report({ kind: 'saved', isChanged: true, common: 0, problem: this.problem })
     }
     if (order.kind !== 'until') return
     const { step = this.#count } = order
@@ -139,6 +141,22 @@ describe('looks', () => {
       expect(play.looks.release(false)?.done).to.equal(undefined)
     }
   })
+
+  for (const [problem, next] of [
+    ['ENOSPC: no space left on device, write', 'make room for three versions of the state in /state'],
+    ['EROFS: read-only file system', 'let that rank write to /state'],
+  ])
+    it(`name the next step, and the older state, if the last save fails by ${problem}`, () => {
+      const play = new Play(1, [1000, 1000], 7)
+      play.run(100)
+      Object.assign(play.ranks[1] ?? {}, { problem })
+      play.looks.hear(1, { kind: 'signal', signal: 'SIGINT' })
+      play.run(3000)
+      expect(play.lines).to.deep.equal([
+        `warning: the state before step ${play.ranks[0]?.step} could not be saved: rank 1: ${problem}; older versions stay; next: ${next}`,
+        'the state is saved in /state; the same command goes on from step 7',
+      ])
+    })
 
   it('do not end ranks that move before their state is saved', () => {
     let moves = 0
