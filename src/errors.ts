@@ -2,6 +2,7 @@
  * The errors of the library. A wrong argument throws a `RangeError` or `TypeError` before anything is sent. Everything else is an
  * `MpiError`; docs/mpi.md says what each code means.
  */
+import { constants } from 'node:os'
 import type { Writable } from 'node:stream'
 
 export type MpiErrorCode =
@@ -109,6 +110,18 @@ export class MpiError extends Error {
 /** True for an `MpiError` of any copy of this library. */
 export function isMpiError(value: unknown): value is MpiError {
   return typeof value === 'object' && value !== null && BRAND in value
+}
+
+/** Errors that are common on the file systems of clusters, and that Node calls "Unknown system error". */
+const UNNAMED = { EDQUOT: 'disk quota exceeded', ESTALE: 'stale file handle' } as const
+
+/** Returns the same error. One of those that Node does not know gets its name, as its code and in its message. */
+export function withErrorName(error: unknown): NodeJS.ErrnoException {
+  const known = error as NodeJS.ErrnoException
+  for (const code of ['EDQUOT', 'ESTALE'] as const)
+    if (error instanceof Error && known.errno === -constants.errno[code])
+      Object.assign(error, { code, message: error.message.replace(/^unknown[^,]*/i, `${code}: ${UNNAMED[code]}`) })
+  return known
 }
 
 /** The result of `read`, or `otherwise` if it throws. */

@@ -3,6 +3,7 @@
  * such a call is one collective. If the steps ran on the program's communicator, each rank would mix them with the program's next
  * collectives in another order.
  */
+import { withErrorName } from './errors.ts'
 import { hostName, MpiError, type Communicator } from './index.ts'
 
 /**
@@ -32,7 +33,7 @@ type StepOutcome<T> = { readonly value: T } | { readonly error: unknown; readonl
 function outcomeOf<T>(step: Promise<T>): Promise<StepOutcome<T>> {
   return step.then(
     (value) => ({ value }),
-    (error: unknown) => ({ error, host: hostName() }),
+    (error: unknown) => ({ error: withErrorName(error), host: hostName() }),
   )
 }
 

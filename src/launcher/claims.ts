@@ -12,7 +12,7 @@ import { randomUUID } from 'node:crypto'
 import { promises, rmSync, writeFileSync } from 'node:fs'
 import { hostname } from 'node:os'
 import { dirname, join } from 'node:path'
-import { readOr } from '../errors.ts'
+import { readOr, withErrorName } from '../errors.ts'
 import { pause } from '../globals.ts'
 import type { AgentMessage, RankMessage } from '../protocol/control.ts'
 import type { SavingOrder, SavingReport, StateOwner } from '../protocol/saving.ts'
@@ -118,7 +118,7 @@ async function take(
     }
     return 'the job has ended'
   } catch (error) {
-    return `cannot write to ${directory}: ${(error as Error).message}`
+    return `cannot write to ${directory}: ${withErrorName(error).message}`
   }
 }
 

@@ -7,6 +7,7 @@ import { dirname } from 'node:path'
 import { Writable } from 'node:stream'
 import { gzipSync } from 'node:zlib'
 import { makeDirectory } from '../directories.ts'
+import { withErrorName } from '../errors.ts'
 import type { Batch } from '../insight/record.ts'
 import { computeStatistics, formatTime, renderStatistics, type Statistics } from '../insight/statistics.ts'
 import { joinRecordings, Recording, type TimedCall, type Timeline } from '../insight/timeline.ts'
@@ -69,7 +70,7 @@ export class Insight {
       }
       return `${text}zmpirun: the trace is in ${trace}\n`
     } catch (error) {
-      return `${text}zmpirun: the trace cannot be written: ${error instanceof Error ? error.message : String(error)}\n`
+      return `${text}zmpirun: the trace cannot be written: ${withErrorName(error).message}\n`
     }
   }
 

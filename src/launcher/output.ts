@@ -8,7 +8,7 @@
 import { closeSync, constants, existsSync, fstatSync, openSync, promises, readdirSync, renameSync } from 'node:fs'
 import { join } from 'node:path'
 import { Writable, type Readable } from 'node:stream'
-import { readOr, tryWrite } from '../errors.ts'
+import { readOr, tryWrite, withErrorName } from '../errors.ts'
 import type { StreamName } from '../protocol/agents.ts'
 import { LAST_WORDS_MARKER } from '../protocol/environment.ts'
 import { makeDirectory } from '../directories.ts'
@@ -297,7 +297,7 @@ function prepareDirectory(directory: string, size: number): void {
         renameSync(path, freeName(path))
     }
   } catch (error) {
-    throw new UsageError(`--output ${directory}: cannot write ${path} (${(error as NodeJS.ErrnoException).code})`)
+    throw new UsageError(`--output ${directory}: cannot write ${path} (${withErrorName(error).code})`)
   }
 }
 
@@ -323,7 +323,9 @@ export function tolerantOutput(targets: OutputTargets, style: OutputStyle): Outp
   const warn = ({ where, error }: BrokenOutput): void => {
     if (reported.has(where)) return
     reported.add(where)
-    output.notice(`zmpi: warning: cannot write to ${where}: ${error.message}; the ranks go on, and that text is lost`)
+    output.notice(
+      `zmpi: warning: cannot write to ${where}: ${withErrorName(error).message}; the ranks go on, and that text is lost`,
+    )
   }
   const tolerant = (where: StreamName): Writable =>
     new Writable({

@@ -5,7 +5,7 @@
  */
 import { dirname, join, relative } from 'node:path'
 import { fileURLToPath } from 'node:url'
-import { MpiError, readOr } from '../errors.ts'
+import { MpiError, readOr, withErrorName } from '../errors.ts'
 import { installationOf } from '../package.ts'
 import { counted, ranksText, shortened } from '../text.ts'
 import type { HostFailure, ProcessEnd } from './agent.ts'
@@ -212,7 +212,10 @@ function explain(
     case 'moved':
       return ['moves', '']
     case 'output':
-      return [`cannot write to ${failure.where}: ${failure.error.message}`, 'make room, or choose another place']
+      return [
+        `cannot write to ${failure.where}: ${withErrorName(failure.error).message}`,
+        'make room, or choose another place',
+      ]
   }
 }
 
@@ -227,6 +230,7 @@ function afterBreak(reason: string, speaker: Speaker | undefined): string {
   if (NO_DESCRIPTOR.test(reason)) return FREE_DESCRIPTORS
   if (reason.includes('no memory for a message')) return 'give this rank more memory (ulimit -v), or send less at once'
   if (reason.endsWith('cleans temporary files')) return 'set TMPDIR to a directory that no such program cleans'
+  if (/listen at ipc:.*Permission denied/.test(reason)) return 'let the rank keep its user, or choose another TMPDIR'
   if (reason.includes('cannot listen at ipc:')) return 'set TMPDIR to a directory on a local disk'
   const option = speaker === 'zmpi' ? 'ZMPI_INTERFACE' : '--interface'
   return /^connection to rank \d+ on /.test(reason)

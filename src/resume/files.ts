@@ -14,6 +14,7 @@
  */
 import { closeSync, existsSync, fstatSync, openSync, readSync } from 'node:fs'
 import { crc32 } from 'node:zlib'
+import { withErrorName } from '../errors.ts'
 import { TYPED_ARRAYS, type TypedArray } from '../wire/types.ts'
 import type { StatePart } from './versions.ts'
 
@@ -170,7 +171,7 @@ function withPart<T>(
     // The errors of an open file do not have its name.
     if ((error as NodeJS.ErrnoException).syscall === undefined) throw error
     const advice = 'if another host has saved since, this one may still list old files: start the job again later'
-    throw new Error(`cannot read ${path}: ${(error as Error).message}; ${advice}`, { cause: error })
+    throw new Error(`cannot read ${path}: ${withErrorName(error).message}; ${advice}`, { cause: error })
   } finally {
     closeSync(file)
   }

@@ -3,7 +3,7 @@ import { closeSync, fsyncSync, openSync, readdirSync, renameSync, rmSync, writeF
 import { join } from 'node:path'
 import { parentPort } from 'node:worker_threads'
 import { crc32 } from 'node:zlib'
-import { readOr } from '../errors.ts'
+import { readOr, withErrorName } from '../errors.ts'
 import type { SavingOrder, SavingReport } from '../protocol/saving.ts'
 import { DATA_CHECKSUM } from './files.ts'
 import { noteName, partName, unneeded, type StatePart } from './versions.ts'
@@ -107,6 +107,6 @@ function answer(result: WriterAnswer): void {
 
 parentPort?.on('message', (task: WriterTask) => {
   void perform(task)
-    .catch((error: unknown) => ({ problem: (error as Error).message }))
+    .catch((error: unknown) => ({ problem: withErrorName(error).message }))
     .then(answer)
 })

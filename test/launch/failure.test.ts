@@ -1,6 +1,10 @@
 import { expect } from 'chai'
+import { mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
 import { program, Run, zmpirun } from '../support/zmpirun.ts'
 
+const OVER_QUOTA = program('over-quota.mjs')
 const exit = (...deeds: string[]) => ['-n', String(deeds.length), program('exit.mjs'), ...deeds]
 
 function times(text: string, part: string): number {
@@ -49,6 +53,30 @@ describe('the first failure', () => {
       .to.match(/cannot listen at ipc:\S+: \w/)
       .and.include('next: set TMPDIR')
   })
+
+  it('names the user if a rank may not make its socket @more', async () => {
+    // Root would make it all the same.
+    const within = process.getuid?.() === 0 ? ['setpriv', '--bounding-set', '-dac_override'] : []
+    const { stderr } = await zmpirun(['-n', '2', '--transport', 'zmq', program('no-socket.mjs'), 'denied'], { within })
+    expect(stderr).to.include('next: let the rank keep its user')
+  })
+
+  for (const [refused, words, said] of [
+    ['.new', [OVER_QUOTA, 'resume'], /rank 0: EDQUOT: disk quota exceeded.*next: make room for three versions/],
+    ['lock', [OVER_QUOTA, 'resume'], /cannot write to \S+: EDQUOT: disk quota exceeded/],
+    ['.part', [OVER_QUOTA, 'array'], /Error: EDQUOT: disk quota exceeded/],
+    ['.out', ['--output', 'logs', OVER_QUOTA], /cannot write \S+ \(EDQUOT\)/],
+    ['.html', ['--trace', 'trace.html', OVER_QUOTA], /cannot be written: EDQUOT: disk quota exceeded/],
+  ] as const)
+    it(`names the quota, which Node does not know, if that refuses the file *${refused} @more`, async () => {
+      const cwd = mkdtempSync(join(tmpdir(), 'zmpi-test-'))
+      try {
+        const env = { REFUSED: refused, NODE_OPTIONS: `--require=${JSON.stringify(program('quota.cjs'))}` }
+        expect((await zmpirun(['-n', '1', ...words], { cwd, env })).stderr).to.match(said)
+      } finally {
+        rmSync(cwd, { recursive: true })
+      }
+    })
 
   it('leaves a handler of uncaught exceptions in peace @more', async () => {
     const { code, stderr } = await zmpirun(['-n', '1', program('survivor.mjs')])

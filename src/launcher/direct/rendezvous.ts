@@ -10,6 +10,7 @@ import { Socket, connect } from 'node:net'
 import { createInterface } from 'node:readline'
 import type { AddressMeeting, Engine, Meeting, PmiPort, RankPlace, Secret } from '../../bootstrap/engine.ts'
 import { refreshDirectoryOf } from '../../directories.ts'
+import { withErrorName } from '../../errors.ts'
 import { pause } from '../../globals.ts'
 import type { Protection } from '../../transport/zeromq/keys.ts'
 import { createKeys } from '../../transport/zeromq/sockets.ts'
@@ -120,7 +121,7 @@ function inFile({ path, isLocal }: Meeting & { readonly kind: 'file' }, wanted: 
         renameSync(draft, path)
       } catch (error) {
         rmSync(draft, { force: true })
-        throw new Error(`cannot write ${path}, where the ranks meet: ${(error as Error).message}`, { cause: error })
+        throw new Error(`cannot write ${path}, where the ranks meet: ${withErrorName(error).message}`, { cause: error })
       }
     },
     async find() {

@@ -1,6 +1,7 @@
-// The socket of this rank cannot be made, as if TMPDIR were on sshfs.
-import { mkdirSync } from 'node:fs'
+// The socket of this rank cannot be made, as if TMPDIR were on sshfs. With an argument, as if the rank had changed its user.
+import { chmodSync, mkdirSync } from 'node:fs'
 import { world } from 'zmpi'
 
-mkdirSync(`${process.env.ZMPI_JOB_DIR}/${world.rank}`)
+if (process.argv.length > 2) chmodSync(process.env.ZMPI_JOB_DIR, 0o500)
+else mkdirSync(`${process.env.ZMPI_JOB_DIR}/${world.rank}`)
 await world.barrier()
