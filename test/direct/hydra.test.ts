@@ -1,6 +1,7 @@
 /** `mpiexec node program.js` with MPICH's launcher: nobody has called zmpirun. */
 import { expect } from 'chai'
 import { existsSync } from 'node:fs'
+import { CONTAINER } from '../support/zmpirun.ts'
 import { program, together, type Ended } from './launched.ts'
 
 const HYDRA = '/usr/bin/mpiexec.hydra'
@@ -37,6 +38,12 @@ else
         const lines = ended.stdout.trim().split('\n').toSorted()
         for (const [index, pattern] of ringOf(size).entries()) expect(lines[index]).to.match(new RegExp(`^${pattern}$`))
       })
+
+    it('joins ranks of one machine that each have a container', async () => {
+      const ended = await mpiexec(['-n', '2', ...CONTAINER, node, program('ring.mjs', 'rig')])
+      expect([ended.code, ended.stderr]).to.deep.equal([0, ''])
+      expect(ended.stdout).to.include('P0P1\n')
+    })
 
     it('ends well when nobody communicates', async () => {
       const ended = await mpiexec(['-n', '3', node, program('place.mjs')])

@@ -8,7 +8,7 @@ import { fileURLToPath } from 'node:url'
 import { expect } from 'chai'
 import { quoteForShell } from '../../src/text.ts'
 import { FullPipe } from '../support/full-pipe.ts'
-import { program, Run } from '../support/zmpirun.ts'
+import { CONTAINER, program, Run } from '../support/zmpirun.ts'
 
 function start(way: string, ...options: string[]): Run {
   return new Run([...options, '-n', '2', program('lasting.mjs'), way])
@@ -128,9 +128,7 @@ describe('signals to zmpirun', () => {
 
   it('SIGTERM is answered at once by the first process of a container, where orphans stay as zombies @more', async () => {
     const script = '(trap "" TERM; sleep 0.5) & sleep 0.2; kill -TERM 1; exec sleep 1000'
-    const user = process.getuid?.() === 0 ? [] : ['--user', '--map-root-user']
-    const within = ['unshare', ...user, '--pid', '--fork', '--mount-proc']
-    const { code } = await new Run(['--kill-grace', '1000', '-n', '1', 'sh', '-c', script], { within }).ended
+    const { code } = await new Run(['--kill-grace', '1000', '-n', '1', 'sh', '-c', script], { within: CONTAINER }).ended
     expect(code).to.equal(143)
   })
 

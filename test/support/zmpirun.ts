@@ -20,6 +20,10 @@ export function program(name: string): string {
   return fileURLToPath(new URL(`test/launch/programs/${name}`, ROOT))
 }
 
+const AS_ROOT = process.getuid?.() === 0 ? [] : ['--user', '--map-root-user']
+/** Runs the command behind it as the first process of a container. */
+export const CONTAINER: readonly string[] = ['unshare', ...AS_ROOT, '--pid', '--fork', '--mount-proc']
+
 export interface RunOptions {
   /** @default nothing: end of file at once */
   readonly stdin?: string | Uint8Array | Readable

@@ -419,7 +419,8 @@ export class Registration {
         registrant,
         neighbours,
         localRank: neighbours.indexOf(registrant.rank),
-        address: outside === undefined ? undefined : address,
+        // Containers of one machine are several hosts, although they have met at a socket without an address.
+        address: outside === undefined ? undefined : address || '127.0.0.1',
       }
     })
   }
