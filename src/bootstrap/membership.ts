@@ -1,11 +1,12 @@
 /** How this process belongs to its job: one that zmpirun has started is told all by its agent. */
+import { existsSync } from 'node:fs'
 import { Socket } from 'node:net'
-import { join } from 'node:path'
+import { dirname, join } from 'node:path'
 import { MpiError } from '../errors.ts'
 import { installationOf } from '../package.ts'
 import { ControlClient, isSocket, type Entry, type Network } from '../protocol/control.ts'
 import { isMainThread, type RankEnvironment } from '../protocol/environment.ts'
-import { connectToAgent, readLink, readNetwork, writeLink } from '../protocol/windows.ts'
+import { connectToAgent, isWindows, readLink, readNetwork, writeLink } from '../protocol/windows.ts'
 
 export interface Membership {
   readonly rank: number
@@ -43,6 +44,13 @@ export function joinStarted(environment: RankEnvironment): Membership {
   const connect = (): ControlClient => {
     if (!isMainThread) throw workerRefusal(rank)
     if (path !== '') {
+      if (!isWindows && !existsSync(path))
+        throw new MpiError(
+          'ERR_LAUNCH',
+          `rank ${rank} has no connection to zmpirun: it does not see ${path}. If it runs in a container, give that the directory ` +
+            `${dirname(directory)}, or start zmpirun in the container`,
+          { rank },
+        )
       claim(rank, directory)
       const { socket, write } = connectToAgent(path)
       const client = new ControlClient(socket, write)

@@ -2,11 +2,10 @@ import { expect } from 'chai'
 import { execFile, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { promisify } from 'node:util'
-import { program, zmpirun } from '../support/zmpirun.ts'
+import { CONTAINER, program, zmpirun } from '../support/zmpirun.ts'
 
 const ISOLATED = program('isolated.mjs')
 const isRoot = process.getuid?.() === 0
-const CONTAINER = ['unshare', ...(isRoot ? [] : ['--user', '--map-root-user']), '--pid', '--fork', '--mount-proc']
 /** The words for `setpriv` that run the program. Root would open the files of any process. */
 const WITHOUT_RIGHTS = [...(isRoot ? ['--bounding-set', '-sys_ptrace'] : []), process.execPath, ISOLATED]
 
@@ -15,6 +14,25 @@ describe("processes of one host that cannot open each other's files @more", () =
     const rank = [...CONTAINER, process.execPath, ISOLATED, 'state']
     const { stdout, stderr } = await zmpirun(['-n', '2', '--no-label', ...rank])
     expect(stdout, stderr).to.equal('done\ndone\n')
+  })
+
+  it('say so if their container hides the directory of the job', async () => {
+    const script = 'mount -t tmpfs none "$TMPDIR" && exec "$@"'
+    const { stderr } = await zmpirun([
+      '-n',
+      '1',
+      ...CONTAINER,
+      'sh',
+      '-c',
+      script,
+      'sh',
+      process.execPath,
+      ISOLATED,
+      'state',
+    ])
+    expect(stderr).to.match(
+      /rank 0 has no connection to zmpirun: it does not see \S+\/control\. If it runs in a container/,
+    )
   })
 
   it('pass the large values of a session on', async () => {
