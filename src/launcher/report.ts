@@ -264,6 +264,7 @@ function hostFailure({ host = '', isLost, reason }: Partial<HostFailure> = {}): 
 const HOST_REMEDIES: Readonly<Record<string, RegExp>> = {
   'scancel, a time limit or the failure of a node does that: see sacct': /Slurm has ended it/,
   'the node may be down (sinfo -N): ask for another one': /Slurm cannot start its agent/,
+  "add Slurm's commands to PATH, or start the container by srun, without zmpirun": /(srun|scontrol) is not in PATH/,
   'correct the name, or write its HostName into ~/.ssh/config': /name is not known here/,
   'correct the user name, or let the host know your key: ssh-copy-id $TARGET': /Permission denied/,
   'if you expect the new key, remove the old one by the command above': /Host key for .* has changed/,

@@ -84,6 +84,7 @@ describeSlurm('zmpirun in a job of Slurm', (rig) => {
     const job = rig.command(['salloc', '-Q', ...ALLOCATION, '/usr/bin/env', 'PATH=/nowhere', file, ...words])
     expect(await job.ended).to.equal(69)
     expect(job.stderr).to.match(/^zmpirun: hosts h1, h2, h3 could not be used: scontrol is not in PATH\n/)
+    expect(job.stderr).to.include("next: add Slurm's commands to PATH")
   })
 
   it('tells which node cannot be used, before anything runs', async () => {
