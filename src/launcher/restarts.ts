@@ -78,7 +78,7 @@ class Runs extends JobRuns {
 
   override leave(host: string): void {
     if (this.#isStopped) return
-    this.#say(`host ${host} leaves the job, because its agent got a signal`)
+    this.#say(`host ${host} leaves the job, because its agent got a signal; ranks in their loop save first`)
     this.#leaveOut(host)
   }
 
