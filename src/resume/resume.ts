@@ -244,6 +244,7 @@ class ResumedLoop {
   #begin(): SavingReport | undefined {
     if (this.#hasBegun) return undefined
     this.#hasBegun = true
+    this.#storage?.hold()
     for (const signal of SIGNALS) process.on(signal, this.#onSignal)
     const every = Math.min(this.#options.every, LONGEST_PAUSE)
     const count = this.#count === Infinity ? undefined : this.#count
@@ -257,6 +258,7 @@ class ResumedLoop {
     for (const signal of SIGNALS) process.off(signal, this.#onSignal)
     await this.#writing
     await this.#thread.idle
+    this.#storage?.release()
     this.#report({ kind: 'left', step: this.#step, hasFailed })
     // An error that nobody catches ends the process before that.
     setImmediate(() => this.#report({ kind: 'behind' }))

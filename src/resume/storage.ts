@@ -1,8 +1,9 @@
 /** The part of this rank on disk: copies the state, and has a worker thread write it. */
 import { constants } from 'node:buffer'
-import { rmSync, writeFileSync } from 'node:fs'
+import { closeSync, openSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { Worker } from 'node:worker_threads'
+import { readOr } from '../errors.ts'
 import { ownFile } from '../package.ts'
 import type { Saved, SavingReport } from '../protocol/saving.ts'
 import { encodeHead, type Content, type Description } from './files.ts'
@@ -60,6 +61,8 @@ export class Storage {
   /** The file that says where this run has begun. */
   #note: string | undefined
   #checksum: number | undefined
+  /** The descriptor of the directory. */
+  #held: number | undefined
 
   constructor(options: StorageOptions, thread: WriterThread) {
     this.#options = options
@@ -75,6 +78,16 @@ export class Storage {
     const bytes = [...arrays.values()].reduce((sum, { byteLength }) => sum + byteLength, rest.length)
     // Else the first save would have to wait for the memory.
     if (this.#writes) void this.#thread.run({ kind: 'touch', data: this.#memory.reserve(bytes) })
+  }
+
+  /** Keeps the directory open. A host that shuts down may unmount an unused file system before its ranks have saved. */
+  hold(): void {
+    this.#held = readOr(undefined, () => openSync(this.#options.directory, 'r'))
+  }
+
+  release(): void {
+    if (this.#held !== undefined) closeSync(this.#held)
+    this.#held = undefined
   }
 
   /** Resolves when all is on disk. This run ends on purpose, so it says nothing about the version that it has begun from. */

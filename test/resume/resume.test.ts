@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import { expect } from 'chai'
-import { program, Run, zmpirun, type RunResult } from '../support/zmpirun.ts'
+import { CONTAINER, program, Run, zmpirun, type RunResult } from '../support/zmpirun.ts'
 
 const RESUMED = program('resumed.mjs')
 const resultOf = ({ stdout }: RunResult): string | undefined => /result .*/.exec(stdout)?.[0]
@@ -106,6 +106,19 @@ describe('a loop that goes on from saved state', () => {
     expect(code).to.equal(1)
     expect(stderr).to.include('state.made is an instance of Made')
     expect(stderr).to.match(/next: see .+resumed\.mjs:\d+/)
+  })
+
+  it('keeps its file system mounted during the loop, for a host that shuts down @more', async () => {
+    const text = `
+      import { execSync, spawnSync } from 'node:child_process'
+      import { resume } from 'zmpi/resume'
+      execSync('mkdir disk && mount -t tmpfs none disk')
+      const isUsed = () => spawnSync('umount', ['disk']).status !== 0
+      for await (const _ of (await resume(() => ({}), { directory: 'disk/state' })).steps(1)) console.log(isUsed())
+      console.log(isUsed())`
+    writeFileSync(join(cwd, 'mounts.mjs'), text)
+    const { stdout, stderr } = await zmpirun(['-n', '1', '--no-label', 'mounts.mjs'], { cwd, within: CONTAINER })
+    expect(stdout, stderr).to.equal('true\nfalse\n')
   })
 
   it('never advises to remove a directory that has other files, and warns of a state behind the last step @more', async () => {
