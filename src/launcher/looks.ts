@@ -270,10 +270,9 @@ export class Looks {
       runs.latest = this.#version
       this.#post({ kind: 'complete' })
     } else {
-      const what = `the state before step ${this.#meeting} could not be saved: rank ${broken}: ${all[broken]?.problem}`
-      const isFull = /ENOSPC|EDQUOT/.test(what)
-      const next = isFull ? 'make room for three versions of the state in' : 'let that rank write to'
-      say(`warning: ${what}; older versions stay; next: ${next} ${this.#directory}`)
+      const { problem = '' } = all[broken] as Saved
+      const what = `the state before step ${this.#meeting} could not be saved: rank ${broken}: ${problem}`
+      say(`warning: ${what}; older versions stay${adviceFor(problem, this.#directory)}`)
     }
     if (this.#ranks[0]?.here === this.#meeting) this.#settle()
     else this.#run()
@@ -383,6 +382,12 @@ export class Looks {
   #post(order: SavingOrder): void {
     for (const [rank, steps] of this.#ranks.entries()) if (isInside(steps)) this.#options.post(rank, order)
   }
+}
+
+/** The next step after an error of the file system. Other problems, such as a state that is too large, do not lie in the directory. */
+function adviceFor(problem: string, directory: string): string {
+  if (/^(ENOSPC|EDQUOT):/.test(problem)) return `; next: make room for three versions of the state in ${directory}`
+  return /^E[A-Z]+:/.test(problem) ? `; next: let that rank write to ${directory}` : ''
 }
 
 function isAway({ left, hasEnded }: RankSteps): boolean {

@@ -143,8 +143,9 @@ describe('looks', () => {
   })
 
   for (const [problem, next] of [
-    ['ENOSPC: no space left on device, write', 'make room for three versions of the state in /state'],
-    ['EROFS: read-only file system', 'let that rank write to /state'],
+    ['ENOSPC: no space left on device, write', '; next: make room for three versions of the state in /state'],
+    ['EROFS: read-only file system', '; next: let that rank write to /state'],
+    ['its state has 5000000000 bytes; legal: 4 GiB under Node 20', ''],
   ])
     it(`name the next step, and the older state, if the last save fails by ${problem}`, () => {
       const play = new Play(1, [1000, 1000], 7)
@@ -153,7 +154,7 @@ describe('looks', () => {
       play.looks.hear(1, { kind: 'signal', signal: 'SIGINT' })
       play.run(3000)
       expect(play.lines).to.deep.equal([
-        `warning: the state before step ${play.ranks[0]?.step} could not be saved: rank 1: ${problem}; older versions stay; next: ${next}`,
+        `warning: the state before step ${play.ranks[0]?.step} could not be saved: rank 1: ${problem}; older versions stay${next}`,
         'the state is saved in /state; the same command goes on from step 7',
       ])
     })
