@@ -61,8 +61,7 @@ export class Storage {
   /** The file that says where this run has begun. */
   #note: string | undefined
   #checksum: number | undefined
-  /** The descriptor of the directory. */
-  #held: number | undefined
+  #directoryDescriptor: number | undefined
 
   constructor(options: StorageOptions, thread: WriterThread) {
     this.#options = options
@@ -82,12 +81,12 @@ export class Storage {
 
   /** Keeps the directory open. A host that shuts down may unmount an unused file system before its ranks have saved. */
   hold(): void {
-    this.#held = readOr(undefined, () => openSync(this.#options.directory, 'r'))
+    this.#directoryDescriptor = readOr(undefined, () => openSync(this.#options.directory, 'r'))
   }
 
   release(): void {
-    if (this.#held !== undefined) closeSync(this.#held)
-    this.#held = undefined
+    if (this.#directoryDescriptor !== undefined) closeSync(this.#directoryDescriptor)
+    this.#directoryDescriptor = undefined
   }
 
   /** Resolves when all is on disk. This run ends on purpose, so it says nothing about the version that it has begun from. */
