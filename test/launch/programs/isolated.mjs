@@ -45,7 +45,7 @@ const checks = {
     equal(await pool.tasks.count(), 2)
     await rejects(pool.tasks.die(), { code: 'ERR_RANK_FAILED' })
     // The test ends this program when the pool has said why no new rank can start.
-    setInterval(() => {}, 1000)
+    setTimeout(() => process.exit(1), 60_000)
   },
 }
 
