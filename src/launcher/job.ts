@@ -7,22 +7,15 @@ import type { AgentMessage, FoundAddress, RankMessage, StateRequest } from '../p
 import type { Batch } from '../insight/record.ts'
 import type { Logger } from '../logger.ts'
 import { Keeper } from '../tasks/keeper.ts'
+import { mayBeCrash } from './advice.ts'
 import type { Agent, AgentEvents, HostFailure, ProcessEnd, RankStart, RankStreams } from './agent.ts'
 import { RankRecord, exitStatus, settle, type FailureCause, type RankResult } from './ending.ts'
 import { JobRuns, Looks } from './looks.ts'
 import type { LaunchOptions } from './options.ts'
 import type { BrokenOutput, Output } from './output.ts'
 import { within } from './processes.ts'
-import {
-  describeDeath,
-  describeEnd,
-  jobError,
-  leftoversWarning,
-  mayBeCrash,
-  nameRank,
-  unawaitedWarnings,
-  type Speaker,
-} from './report.ts'
+import { describeDeath, describeEnd, jobError, nameRank } from './report.ts'
+import { leftoversWarning, unawaitedWarnings, type Speaker } from './report.ts'
 import { StdinForwarder } from './stdin.ts'
 import { JobFailure, SignalEscalation } from './verdict.ts'
 

@@ -1,6 +1,6 @@
 import { expect } from 'chai'
 import { fileURLToPath } from 'node:url'
-import { adviceAfterExit, shortenStack } from '../../../src/launcher/report.ts'
+import { adviceAfterExit, shortenStack } from '../../../src/launcher/advice.ts'
 
 /** What Node prints of an uncaught exception. */
 const EXCEPTIONS: readonly { name: string; printed: string; left: string; next: RegExp }[] = [
