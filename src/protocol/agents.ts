@@ -15,7 +15,7 @@ import { isIPv6 } from 'node:net'
 import { readOr } from '../errors.ts'
 import { enclosureOf, type AgentMessage, type Entry, type RankMessage } from './control.ts'
 import { totalLengthOf, slicesOf, type Enclosure } from './enclosure.ts'
-import type { RankEnvironment } from './environment.ts'
+import { ARRAY_INDEXES, type RankEnvironment } from './environment.ts'
 import type { Protection } from '../transport/zeromq/keys.ts'
 
 export type StreamName = 'stdout' | 'stderr'
@@ -431,11 +431,12 @@ export function digestOf(path: string): string | undefined {
 const FORWARDED =
   /^(LANG|LANGUAGE|LC_[A-Z]+|TZ|TERM|COLORTERM|FORCE_COLOR|NO_COLOR|DEBUG|NODE_ENV|UV_THREADPOOL_SIZE|OMP_NUM_THREADS|ZMPI_(ALGORITHM|BUFFER|SPIN)|SLURM_(NTASKS|NPROCS|NNODES|TASKS_PER_NODE|NTASKS_PER_NODE|CPUS_PER_TASK))$/
 
-/** The variables that go along without being asked for. */
+/** The variables that go along without being asked for. Ranks of a job in an array all need its index. */
 export function forwardedEnvironment(own: NodeJS.ProcessEnv): Record<string, string> {
   return Object.fromEntries(
     Object.entries(own).filter(
-      (entry): entry is [string, string] => FORWARDED.test(entry[0]) && entry[1] !== undefined,
+      (entry): entry is [string, string] =>
+        (FORWARDED.test(entry[0]) || Object.hasOwn(ARRAY_INDEXES, entry[0])) && entry[1] !== undefined,
     ),
   )
 }

@@ -1,6 +1,6 @@
 /**
- * The variables by which an agent tells a rank its place in the job. The agent writes them and the rank reads them. Variables of other
- * launchers are read in bootstrap/engine.
+ * The variables by which an agent tells a rank its place in the job. The agent writes them and the rank reads them, or passes on those
+ * of a scheduler. Variables of other launchers are read in bootstrap/engine.
  */
 
 export interface RankEnvironment {
@@ -101,4 +101,26 @@ export function spinMicroseconds(text: string = ''): number {
   if (text.trim() === '' || !Number.isFinite(spin) || spin < 0)
     throw new RangeError(`ZMPI_SPIN is ${JSON.stringify(text)}; legal: a number of µs, 0 or more`)
   return spin
+}
+
+/** The variables by which schedulers tell the jobs of an array apart. Each has the value that may also stand for a single job, if any. */
+export const ARRAY_INDEXES: Readonly<Record<string, string | undefined>> = {
+  SLURM_ARRAY_TASK_ID: undefined,
+  PBS_ARRAY_INDEX: undefined,
+  PBS_ARRAYID: undefined,
+  AWS_BATCH_JOB_ARRAY_INDEX: undefined,
+  SGE_TASK_ID: undefined,
+  LSB_JOBINDEX: '0',
+  JOB_COMPLETION_INDEX: '0',
+  BATCH_TASK_INDEX: '0',
+  CLOUD_RUN_TASK_INDEX: '0',
+}
+
+/** The index of this job in an array, whose jobs all run the same command. A single job has none, though Grid Engine gives it a word. */
+export function arrayIndexOf(environment: NodeJS.ProcessEnv): string | undefined {
+  for (const [name, ofSingleJob] of Object.entries(ARRAY_INDEXES)) {
+    const index = environment[name] ?? ''
+    if (index !== ofSingleJob && /^\d+$/.test(index)) return index
+  }
+  return undefined
 }

@@ -51,6 +51,8 @@ export interface Description extends StatePart {
   /** The script, and a number for its text. */
   readonly program: readonly [name: string, digest: number]
   readonly arguments: readonly string[]
+  /** The index of the job, if it is one of an array. */
+  readonly arrayIndex?: string | undefined
   /** All names of the state, in their order. */
   readonly names: readonly string[]
   readonly arrays: readonly StoredArray[]

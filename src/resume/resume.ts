@@ -16,6 +16,7 @@ import { world, type Communicator } from '../index.ts'
 import { releaseState } from '../launcher/claims.ts'
 import { JobRuns, Looks } from '../launcher/looks.ts'
 import { checkSpelling } from '../nearest.ts'
+import { arrayIndexOf } from '../protocol/environment.ts'
 import type { SavingOrder, SavingReport } from '../protocol/saving.ts'
 import { counted, quoteForShell } from '../text.ts'
 import { together } from '../together.ts'
@@ -26,7 +27,7 @@ import { Storage, WriterThread, type StorageOptions } from './storage.ts'
 import { choose, isOfState, isPart, latestOf, markOf, partName } from './versions.ts'
 
 export interface ResumeOptions<S> {
-  /** Where the state is kept, at the same path on all hosts. @default the name of the program with its arguments, ending in .state, in the working directory */
+  /** Where the state is kept, at the same path on all hosts. @default the name of the program with its arguments, and with its index in a job array, ending in .state, in the working directory */
   directory?: string | URL | undefined
   /** Seconds from one save to the next. @default 60 */
   every?: number | undefined
@@ -90,12 +91,13 @@ function checkOptions(options: Omit<ResumeOptions<object>, 'rows'> & { rows?: Ro
   return { directory: directory && resolvePath(directory), every, rows: rows && { ...rows } }
 }
 
-/** The name of the program with its arguments. Two sets of arguments never give the same name. */
-function stateName(program: string, words: readonly string[]): string {
+/** The name of the program with its arguments. Two sets of arguments never give the same name, nor do two jobs of an array. */
+function stateName(program: string, words: readonly string[], arrayIndex: string | undefined): string {
   const name = [basename(program), ...words].join('_')
   const isExact = words.every((word) => /^[\w.=,+-]*$/.test(word) && !word.includes('_')) && name.length < 100
   const digest = createHash('sha256').update(JSON.stringify(words)).digest('hex').slice(0, 8)
-  return `${isExact ? name : `${name.replaceAll(/[^\w.=,+-]/g, '-').slice(0, 90)}_${digest}`}.state`
+  const ofCommand = isExact ? name : `${name.replaceAll(/[^\w.=,+-]/g, '-').slice(0, 90)}_${digest}`
+  return `${ofCommand}${arrayIndex === undefined ? '' : `@${arrayIndex}`}.state`
 }
 
 /** Milliseconds after which `steps` lets the event loop turn. */
@@ -156,21 +158,23 @@ class ResumedLoop {
   async #find(ranks: Communicator): Promise<object | undefined> {
     const { directory: named, rows } = this.#options
     const [, path = '', ...words] = process.argv
-    const own = resolvePath(stateName(path || 'node', words))
+    const index = arrayIndexOf(process.env)
+    const own = resolvePath(stateName(path || 'node', words, index))
     const program = [basename(path), readOr(0, () => crc32(readFileSync(path)))] as const
     const command: Command = { program, arguments: words }
-    const all = await fromAllRanks(ranks, () => ({ named, own, command, run: randomBytes(4).toString('hex') }))
+    const all = await fromAllRanks(ranks, () => ({ named, own, index, command, run: randomBytes(4).toString('hex') }))
     const other = all.findIndex((rank) => rank.named !== all[0]?.named)
     if (other !== -1)
       throw new HopelessError(
         `rank 0 has the directory ${all[0]?.named ?? 'by default'}, and rank ${other} ${all[other]?.named}: give all ranks the same`,
       )
-    const { run, own: byDefault } = all[0] as (typeof all)[0]
+    // The pods of an Indexed Job may be the ranks of one job, each with another index.
+    const { run, own: byDefault, index: arrayIndex } = all[0] as (typeof all)[0]
     const directory = named ?? byDefault
     const hosts = session.hosts ?? all.map(() => 0)
     const isLeader = hosts.indexOf(hosts[world.rank] ?? 0) === world.rank
     const parts = rows !== undefined && Object.keys(rows).length === 0 ? 1 : world.size
-    const options = { ...command, run, rank: world.rank, parts, directory, rows, isLeader }
+    const options = { ...command, arrayIndex, run, rank: world.rank, parts, directory, rows, isLeader }
     // The agent may have to wait until the lock of another job expires.
     const ready = isLeader
       ? await this.#session.during(this.#watch(this.#ask({ kind: 'resume', directory })))
@@ -494,11 +498,11 @@ function removalOf(directory: string, names: readonly string[]): string {
 
 /** Says what the job goes on from, and warns if that may not be meant. */
 function tellOrigin(
-  { directory, commands, print }: Search,
+  { directory, commands, arrayIndex, print }: Search,
   parts: readonly Description[],
   names: readonly string[],
 ): void {
-  const { step } = parts[0] as Description
+  const { step, arrayIndex: savedBy } = parts[0] as Description
   print(`goes on from step ${step}; the state is in ${directory}; to start anew: ${removalOf(directory, names)}`)
   // The ranks may run several programs. Another number of ranks goes on from the part of rank 0.
   const warnings = parts.slice(0, parts.length === commands.length ? Infinity : 1).flatMap((saved, rank) => {
@@ -512,5 +516,9 @@ function tellOrigin(
         : `the arguments of the program were others: ${saved.arguments.join(' ') || 'none'}`,
     ].flat()
   })
+  if (savedBy !== undefined && arrayIndex !== undefined && savedBy !== arrayIndex)
+    warnings.push(
+      `job ${savedBy} of an array has saved this state, and this is job ${arrayIndex}: give each a directory of its own`,
+    )
   for (const warning of new Set(warnings)) print(`warning: ${warning}`)
 }

@@ -11,7 +11,10 @@ import { takeSnapshot, type Rows } from './snapshot.ts'
 import { noteName, partName, type StatePart } from './versions.ts'
 import type { WriterAnswer, WriterTask } from './writer.ts'
 
-export interface StorageOptions extends Pick<Description, 'run' | 'rank' | 'parts' | 'program' | 'arguments'> {
+export interface StorageOptions extends Pick<
+  Description,
+  'run' | 'rank' | 'parts' | 'program' | 'arguments' | 'arrayIndex'
+> {
   readonly directory: string
   readonly rows: Rows | undefined
   /** This rank removes older files, and writes the part if one for all ranks is enough. */
@@ -97,7 +100,7 @@ export class Storage {
 
   /** Copies the state before it returns. Resolves when the copy is on disk, or could not be written. Throws if a value cannot be saved. */
   save(state: object, version: number, step: number): Promise<Saved> {
-    const { directory, rows, run, rank, parts, program, arguments: words } = this.#options
+    const { directory, rows, run, rank, parts, program, arguments: words, arrayIndex } = this.#options
     const { common, copy, ...content } = takeSnapshot(state, rows)
     const useless = this.#part && this.#part.version !== this.#before?.[0] ? partName(this.#part) : undefined
     const part = { version, run, rank, parts, step, before: this.#before }
@@ -111,7 +114,7 @@ export class Storage {
     } catch (error) {
       return Promise.resolve({ common, isChanged: true, problem: (error as Error).message })
     }
-    const head = encodeHead({ ...part, ...content, program, arguments: words })
+    const head = encodeHead({ ...part, ...content, program, arguments: words, arrayIndex })
     const task = { kind: 'write', directory, part, head, data: this.#memory.reserve(bytes), useless } as const
     return this.#thread.run(task).then(({ problem, checksum }) => {
       const isChanged = checksum !== this.#checksum

@@ -63,6 +63,32 @@ describe('a loop that goes on from saved state', () => {
     ])
   })
 
+  describe('in a job array', () => {
+    const text = `import { resume } from 'zmpi/resume'
+      const { SGE_TASK_ID: index, STATE: directory } = process.env
+      const { state, steps } = await resume(() => ({ index }), { directory })
+      console.log('has the state of job', state.index)
+      for await (const step of steps(Infinity)) if (process.env.ZMPI_RANK === '0') process.kill(process.pid, 'SIGTERM')`
+    const runJob = (index: string, ...words: string[]): Promise<RunResult> =>
+      zmpirun(['--no-label', ...words, 'sweep.mjs'], { cwd, env: { SGE_TASK_ID: index } })
+    beforeEach(() => writeFileSync(join(cwd, 'sweep.mjs'), text))
+
+    it('gives each job a state of its own', async () => {
+      await runJob('1', '-n', '1')
+      expect((await runJob('2', '-n', '1')).stdout).to.equal('has the state of job 2\n')
+      expect((await runJob('1', '-n', '1')).stderr).to.match(/goes on from step \d+; the state is in \S+mjs@1\.state;/)
+    })
+
+    it('warns if a job goes on from the state of another one @more', async () => {
+      const words = ['-n', '1', '-x', 'STATE=common']
+      await runJob('1', ...words)
+      expect((await runJob('1', ...words)).stderr).not.to.include('warning')
+      expect((await runJob('2', ...words)).stderr).to.include(
+        'job 1 of an array has saved this state, and this is job 2',
+      )
+    })
+  })
+
   /** Starts a job that may restart once, and kills a rank. */
   async function killed(count: number, options: readonly string[] = [], within: readonly string[] = []): Promise<Run> {
     const words = ['-n', '2', '--restarts', '1', ...options, RESUMED, String(count), 'slow']

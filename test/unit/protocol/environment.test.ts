@@ -1,5 +1,10 @@
 import { expect } from 'chai'
-import { readEnvironment, writeEnvironment, type RankEnvironment } from '../../../src/protocol/environment.ts'
+import {
+  arrayIndexOf,
+  readEnvironment,
+  writeEnvironment,
+  type RankEnvironment,
+} from '../../../src/protocol/environment.ts'
 
 const RANK: RankEnvironment = {
   rank: 3,
@@ -53,4 +58,17 @@ describe('environment', () => {
         `environment variable ${name} is ${JSON.stringify(value)}`,
       )
     })
+})
+
+describe('the index of a job in an array', () => {
+  for (const [what, environment, index] of [
+    ['the first job of an array of Slurm', { SLURM_ARRAY_TASK_ID: '0' }, '0'],
+    ['a job of an array of PBS', { PBS_ARRAY_INDEX: '12' }, '12'],
+    ['a pod of an Indexed Job', { JOB_COMPLETION_INDEX: '3' }, '3'],
+    ['the first pod, which may be rank 0 of all pods', { JOB_COMPLETION_INDEX: '0' }, undefined],
+    ['a single job of Grid Engine', { SGE_TASK_ID: 'undefined' }, undefined],
+    ['a single job of LSF', { LSB_JOBINDEX: '0' }, undefined],
+    ['a value that would be a path', { SLURM_ARRAY_TASK_ID: '../1' }, undefined],
+  ] as const)
+    it(`is ${index} for ${what}`, () => expect(arrayIndexOf(environment)).to.equal(index))
 })

@@ -15,6 +15,11 @@ describe('forwardedEnvironment', () => {
     expect(forwardedEnvironment({ ...harmless, EMPTY: undefined })).to.deep.equal(harmless)
   })
 
+  it('takes the index of a job in an array along', () => {
+    const indexes = { SGE_TASK_ID: '7', PBS_ARRAY_INDEX: '0', LSB_JOBINDEX: '3' }
+    expect(forwardedEnvironment(indexes)).to.deep.equal(indexes)
+  })
+
   it('leaves everything else here', () => {
     const own = { PATH: '/x', HOME: '/h', SSH_AUTH_SOCK: '/s', NODE_OPTIONS: '-r x', AWS_SECRET_TOKEN: 't', LC_: 'x' }
     expect(forwardedEnvironment({ ...own, LD_PRELOAD: 'x', ZMPI_RANK: '1', ZMPI_SSH: 'x' })).to.deep.equal({})
