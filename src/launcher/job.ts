@@ -4,6 +4,7 @@
  */
 import type { Readable, Writable } from 'node:stream'
 import type { AgentMessage, FoundAddress, RankMessage, StateRequest } from '../protocol/control.ts'
+import type { EndingSignal } from '../protocol/saving.ts'
 import type { Batch } from '../insight/record.ts'
 import type { Logger } from '../logger.ts'
 import { Keeper } from '../tasks/keeper.ts'
@@ -187,7 +188,7 @@ export class Job {
   }
 
   /** Ends the job after a signal to the launcher. Returns false if SIGKILL has been sent already: then the launcher may leave. */
-  interrupt(signal: 'SIGINT' | 'SIGTERM' | 'SIGHUP'): boolean {
+  interrupt(signal: EndingSignal): boolean {
     this.#runs.stop()
     return this.#failure.interrupt(signal)
   }

@@ -33,10 +33,11 @@ const KILL_JOB = `for (let look = 0; look < 3; look++) {
  *   !NAME GROUP  send this signal to the group now
  *   .            nothing is left to do
  *
- * A rank whose group was not written in time is found by its environment.
+ * A rank whose group was not written in time is found by its environment. A scheduler sends its warnings to every process of a job, so the
+ * shell ignores those signals, too.
  */
 const SCRIPT = `
-trap '' HUP INT QUIT TERM TSTP PIPE
+trap '' HUP INT QUIT TERM TSTP PIPE USR1 USR2 XCPU
 groups=' '
 while read -r line; do
   case $line in

@@ -6,6 +6,7 @@
  */
 import { stripVTControlCharacters } from 'node:util'
 import type { Logger } from '../logger.ts'
+import type { EndingSignal } from '../protocol/saving.ts'
 import { Observer, type ObserverOptions } from './diagnosis.ts'
 import type { FailureCause } from './ending.ts'
 import type { Output } from './output.ts'
@@ -92,7 +93,7 @@ export class JobFailure {
     this.#escalation.schedule(signals)
   }
 
-  interrupt(signal: 'SIGINT' | 'SIGTERM' | 'SIGHUP'): boolean {
+  interrupt(signal: EndingSignal): boolean {
     const { left } = this.#escalation
     if (left === undefined || this.#isMoving) {
       const advice = signal === 'SIGINT' ? ' (once more: kill them now)' : ''

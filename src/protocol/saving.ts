@@ -35,8 +35,8 @@ export type SavingReport =
   /** From an agent: another job has taken the directory. */
   | { readonly kind: 'lost'; readonly reason: string }
 
-/** Signals that end a job. */
-export type EndingSignal = 'SIGINT' | 'SIGTERM' | 'SIGHUP'
+/** Signals that end a job. SIGUSR2 does so only if it would kill a rank: Grid Engine and LSF send it before they kill a job. */
+export type EndingSignal = 'SIGINT' | 'SIGTERM' | 'SIGHUP' | 'SIGUSR2'
 
 export interface Beginning {
   readonly step: number

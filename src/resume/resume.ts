@@ -106,7 +106,7 @@ const TURN = 20
 const LONGEST_PAUSE = 2_000_000
 /** Seconds after which a rank first reports that it waits for the file system. */
 const LONG_WAIT = 30
-const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGUSR1'] as const
+const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGUSR1', 'SIGUSR2'] as const
 const OVER = { done: true, value: undefined } as const
 
 /** This rank in one run of the job. */
@@ -137,8 +137,11 @@ class ResumedLoop {
   #writing: Promise<void> = Promise.resolve()
   /** Ends the wait for an order. */
   #settle: [resolve: (order: SavingOrder) => void, reject: (error: unknown) => void] = [() => {}, () => {}]
-  readonly #onSignal = (signal: NodeJS.Signals): void =>
+  readonly #onSignal = (signal: NodeJS.Signals): void => {
+    // The program has its own use for that signal, as with `--heapsnapshot-signal`.
+    if (signal === 'SIGUSR2' && process.listenerCount(signal) > 1) return
     this.#report({ kind: 'signal', signal: signal as (typeof SIGNALS)[number] })
+  }
 
   constructor(options: CheckedOptions) {
     this.#options = options
@@ -249,7 +252,8 @@ class ResumedLoop {
     if (this.#hasBegun) return undefined
     this.#hasBegun = true
     this.#storage?.hold()
-    for (const signal of SIGNALS) process.on(signal, this.#onSignal)
+    // As the first listener, this one also counts those that `once` has added.
+    for (const signal of SIGNALS) process.prependListener(signal, this.#onSignal)
     const every = Math.min(this.#options.every, LONGEST_PAUSE)
     const count = this.#count === Infinity ? undefined : this.#count
     return { kind: 'begin', step: this.#step, count, every, version: this.#version, isSaved: this.#isSaved }

@@ -64,6 +64,15 @@ describe('ranks that know each other by variables @more', function () {
     expect(ended[0]?.stderr).to.match(/^zmpi: rank 2 on \S+ \(pid \d+\) exited with code 3\n/)
   })
 
+  it('go on after a signal to all their processes, if they listen to it', async () => {
+    const words = ['setsid', '--wait', process.execPath, program('warned.mjs')]
+    const ended = await together(
+      [words, words, words],
+      [0, 1, 2].map((rank) => ({ ...torchrun(rank), ...SECRET })),
+    )
+    expect(ended).to.deep.equal(Array.from({ length: 3 }, () => ({ code: 0, stdout: '3 warned\n', stderr: '' })))
+  })
+
   it('all end when one is killed', async () => {
     const ended = await asRanks(3, [program('fail.mjs'), 'kill', '0'], (rank) => ({ ...torchrun(rank), ...SECRET }))
     expect(ended.every(({ code }) => code !== 0)).to.equal(true)

@@ -256,6 +256,15 @@ describe('death of zmpirun by SIGKILL', () => {
       expect(signal).to.equal('SIGKILL')
     })
 
+  it('leaves nothing after a scheduler has warned every process of the job @more', async () => {
+    const run = start('family')
+    await ready(run)
+    const reaper = run.processes().find((pid) => readFileSync(`/proc/${pid}/cmdline`, 'utf8').includes("trap ''"))
+    for (const signal of ['SIGUSR1', 'SIGUSR2', 'SIGXCPU']) process.kill(reaper as number, signal)
+    run.kill('SIGKILL')
+    await run.ended
+  })
+
   it('leaves nothing of a program that is no Node script @more', async () => {
     const run = new Run(['-n', '2', 'sh', '-c', 'echo ready; sleep 1000 & sleep 1000; :'])
     await ready(run)

@@ -63,6 +63,31 @@ describe('a loop that goes on from saved state', () => {
     ])
   })
 
+  it('saves and ends after SIGUSR2, by which a scheduler warns of the end @more', async () => {
+    const words = ['-n', '2', '--restarts', '1', RESUMED, '120', 'slow', '60']
+    const first = new Run(words, { cwd, timeout: 60_000 })
+    await first.until(/step 10/)
+    first.kill('SIGUSR2')
+    const { code, stderr } = await first.ended
+    expect(code).to.equal(140)
+    expect(stderr).to.match(/the same command goes on from step \d\d/)
+    expect(resultOf(await zmpirun(words, { cwd }))).to.equal(undisturbed)
+  })
+
+  it('leaves SIGUSR2 to a program that listens to it @more', async () => {
+    const text = `import { resume } from 'zmpi/resume'
+      let isHeard = false
+      process.once('SIGUSR2', () => (isHeard = true))
+      const { state, steps } = await resume(() => ({ after: 0 }))
+      for await (const step of steps(Infinity)) {
+        if (step === 0) process.kill(process.pid, 'SIGUSR2')
+        await new Promise((resolve) => setTimeout(resolve, 5))
+        if (isHeard && ++state.after === 100) break
+      }`
+    writeFileSync(join(cwd, 'listens.mjs'), text)
+    expect(await zmpirun(['-n', '1', 'listens.mjs'], { cwd })).to.include({ code: 0, stderr: '' })
+  })
+
   describe('in a job array', () => {
     const text = `import { resume } from 'zmpi/resume'
       const { SGE_TASK_ID: index, STATE: directory } = process.env
