@@ -150,6 +150,12 @@ const HOSTFILES = [
   ['Kubernetes', 'KUBERNETES_SERVICE_HOST', 'I_MPI_HYDRA_HOST_FILE'],
 ] as const
 
+/** The scheduler in whose job this process runs, whichever hosts the user names. */
+export function schedulerOf(environment: NodeJS.ProcessEnv): 'Slurm' | (typeof HOSTFILES)[number][0] | undefined {
+  if (environment['SLURM_JOB_ID']) return 'Slurm'
+  return HOSTFILES.find(([, job, hosts]) => environment[job] && environment[hosts])?.[0]
+}
+
 export function findAllocation(environment: NodeJS.ProcessEnv, read: typeof readTextFile): Allocation | undefined {
   const slurm = slurmAllocation(environment)
   if (slurm !== undefined) return slurm

@@ -16,6 +16,7 @@ import { createSegment } from '../transport/shared-memory/segment.ts'
 import { makeDirectory } from '../directories.ts'
 import type { Agent, AgentEvents, RankStart } from './agent.ts'
 import { keepRenewing } from './claims.ts'
+import { schedulerOf } from './hosts.ts'
 import { Job, type JobRequest, type JobResult } from './job.ts'
 import { LocalAgent, type JobFacts } from './local-agent.ts'
 import { JobRuns } from './looks.ts'
@@ -233,8 +234,9 @@ async function prepareFleet(
   const startLimit = secondsOf('ZMPI_START_TIMEOUT', environment, START_LIMIT)
   const common = { job, size, transport, logLevel, joinsOutput, isServing }
   const script = { ...common, bindTo, gpusPerRank, interface: wanted, ports, applications, digests }
+  const mayBeStopped = isEmbedded || schedulerOf(environment) !== undefined
   return (events) =>
-    new Fleet({ starter, startLimit, script, isInsecure, lease, isBackground, isEmbedded, ...means }, events)
+    new Fleet({ starter, startLimit, script, isInsecure, lease, isBackground, mayBeStopped, ...means }, events)
 }
 
 /** @throws {UsageError} if this machine, which has ranks, is not on that network */

@@ -23,6 +23,7 @@ import { ControlChannel } from './local-agent.ts'
 import { readDefaults, secondsOf } from './options.ts'
 import { hostIdentity, sendSignal, within } from './processes.ts'
 import { addressOn, hostOf, localAddressTowards } from './remote/addresses.ts'
+import { schedulerOf } from './hosts.ts'
 import { LauncherConnection } from './remote/connection.ts'
 import { PROTOCOL, type Order, type Registrant } from '../protocol/agents.ts'
 
@@ -295,6 +296,7 @@ async function tryEndpoints(
     const failed = new Promise<never>((_, reject) => (broken = (how) => reject(new Error(how))))
     failed.catch(() => {})
     const connection = new LauncherConnection({
+      mayBeStopped: schedulerOf(process.env) !== undefined,
       // Processes of other hosts may have the same number.
       name: randomUUID(),
       endpoint,

@@ -21,7 +21,7 @@ import type { Protection } from '../transport/zeromq/keys.ts'
 export type StreamName = 'stdout' | 'stderr'
 
 /** Both sides must have the same. */
-export const PROTOCOL = 8
+export const PROTOCOL = 9
 
 /** The one line that the agent of a host reads on its stdin: where the launcher is, and the keys to connect. */
 export interface AgentStart {
@@ -34,8 +34,8 @@ export interface AgentStart {
   readonly heartbeatPort: number
   /** Seconds of silence after which the other side is taken for lost. */
   readonly lease: number
-  /** The launcher is part of a program, which may be stopped for longer than the lease, and does not announce that. */
-  readonly isEmbedded: boolean
+  /** The launcher may be stopped without notice for longer than the lease: it is part of a program, or a scheduler suspends its job. */
+  readonly mayBeStopped: boolean
 }
 
 /** The share of one host in a job. */

@@ -77,6 +77,18 @@ describe('the lease @more', function () {
     expect(code, shown).to.equal(130)
   })
 
+  it('does not end while a scheduler suspends zmpirun', async () => {
+    const job = new Run(endless(), { env: { JOB_ID: '7', PE_HOSTFILE: '/not/read' }, timeout: 50_000 })
+    await job.until(/step 10/)
+    job.kill('SIGSTOP')
+    await pause(2 * LEASE * 1000)
+    job.kill('SIGCONT')
+    job.kill('SIGINT')
+    const { code, stderr } = await job.ended
+    expect(stderr).to.include('the state is saved')
+    expect(code).to.equal(130)
+  })
+
   it('ends for a zmpirun that is stopped without notice, although its port accepts connections', async () => {
     const job = new Run(endless(), { timeout: 50_000 })
     await job.until(/step 10/)

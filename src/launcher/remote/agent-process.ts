@@ -51,7 +51,15 @@ async function serve(): Promise<void> {
   const lines = createInterface(process.stdin)
   const [line] = (await Promise.race([once(lines, 'line'), once(lines, 'close')])) as [string?]
   if (line === undefined) die('started without a word about where zmpirun is')
-  const { protocol, version: theirs, endpoint, keys, lease, heartbeatPort, isEmbedded } = JSON.parse(line) as AgentStart
+  const {
+    protocol,
+    version: theirs,
+    endpoint,
+    keys,
+    lease,
+    heartbeatPort,
+    mayBeStopped,
+  } = JSON.parse(line) as AgentStart
   if (theirs !== version)
     die(`this host has zmpi ${version}, zmpirun is of version ${theirs}: install the same version there`)
   if (protocol !== PROTOCOL) die(`has another build of zmpi ${version}: install the same commit there`)
@@ -66,7 +74,7 @@ async function serve(): Promise<void> {
     endpoint,
     keys,
     lease,
-    isEmbedded,
+    mayBeStopped,
     broken: (how) => die(`lost zmpirun at ${endpoint}: ${how}`),
   })
   connection = launcher

@@ -1,5 +1,5 @@
 /** The connections between a launcher and its agents, over ZeroMQ: the launcher listens, and each agent connects once. */
-import { connect } from 'node:net'
+import { connect, type Socket } from 'node:net'
 import { Readable, Writable } from 'node:stream'
 import type { Keys, Protection } from '../../transport/zeromq/keys.ts'
 import { Hub, Spoke, type Frames } from '../../transport/zeromq/sockets.ts'
@@ -97,7 +97,7 @@ export class AgentConnections {
 }
 
 interface LauncherConnectionOptions
-  extends Pick<AgentStart, 'endpoint' | 'lease'>, Partial<Pick<AgentStart, 'isEmbedded'>> {
+  extends Pick<AgentStart, 'endpoint' | 'lease'>, Partial<Pick<AgentStart, 'mayBeStopped'>> {
   readonly name: string
   readonly keys: Pick<Keys, 'publicKey'> | 'none'
   /** Called when the connection has ended without `close`, or cannot be made. */
@@ -106,6 +106,8 @@ interface LauncherConnectionOptions
 
 /** After so many beats without an answer, the agent probes the launcher's port. */
 const PROBE_AFTER = 2
+/** Milliseconds after which TCP first checks a probe that waits. Node lets it give up about 10 s later. */
+const KEEPALIVE_DELAY = 1000
 /**
  * After so many leases without an answer, beats pause, because each unread one takes 8 KiB of the launcher's memory. No outage lasts
  * that long: a launcher that runs gives a mute connection up after three leases.
@@ -122,6 +124,8 @@ export class LauncherConnection {
   /** Beats since the launcher's last message, and the time of the first one by `performance.now()`. */
   #unanswered = 0
   #unansweredSince = 0
+  /** A probe that the launcher's machine has accepted, and the launcher has not greeted yet. */
+  #waitingProbe: Socket | undefined
   #isClosed = false
 
   constructor(options: LauncherConnectionOptions) {
@@ -169,18 +173,26 @@ export class LauncherConnection {
 
   /**
    * A launcher sends nothing while it waits for a file system or a terminal, or while its program computes. But ZeroMQ's thread
-   * still greets each new connection, unless the process is stopped. A program may also be stopped without notice, so for it the
-   * connection is enough.
+   * still greets each new connection, unless the process is stopped. For a launcher that may be stopped, the connection is enough.
+   * That connection stays open, because the machine keeps only so many for a process that accepts none.
    */
   #probe(seconds: number): void {
-    const { endpoint, isEmbedded } = this.#options
+    const { endpoint, mayBeStopped } = this.#options
     const host = hostOf(endpoint)
     if (host === '') return
+    if (this.#waitingProbe?.destroyed === false) return this.#lease?.heard()
     const socket = connect({ host, port: portOf(endpoint), timeout: seconds * 1000 }).unref()
     socket.on('error', () => {}).on('timeout', () => socket.destroy())
-    socket.once(isEmbedded === true ? 'connect' : 'data', () => {
+    socket.once('data', () => {
       this.#lease?.heard()
       socket.destroy()
+    })
+    if (mayBeStopped !== true) return
+    socket.once('connect', () => {
+      this.#lease?.heard()
+      this.#waitingProbe?.destroy()
+      // TCP notices if the machine is lost meanwhile.
+      this.#waitingProbe = socket.setTimeout(0).setKeepAlive(true, KEEPALIVE_DELAY)
     })
   }
 
@@ -194,6 +206,7 @@ export class LauncherConnection {
     this.#isClosed = true
     this.#lease?.stop()
     this.#heartbeat?.close()
+    this.#waitingProbe?.destroy()
     this.#spoke.close()
   }
 }

@@ -46,7 +46,7 @@ export interface FleetOptions {
   /** The job does not keep this process alive. */
   readonly isBackground: boolean
   /** See `AgentStart`. */
-  readonly isEmbedded: boolean
+  readonly mayBeStopped: boolean
   readonly reaper: Reaper
   readonly createLocal: (network: Network | undefined, events: AgentEvents) => Agent
   readonly log: Logger
@@ -189,14 +189,14 @@ export class Fleet implements Agent {
 
   /** Starts the agents of these hosts by one command. Resolves when they have connected, or with why they cannot be used. */
   async #connect(hosts: readonly Host[]): Promise<readonly Failure[]> {
-    const { starter, startLimit, log, reaper, lease, isEmbedded } = this.#options
+    const { starter, startLimit, log, reaper, lease, mayBeStopped } = this.#options
     const greetings = hosts.map(async (host) => this.#hosts.get(nameOf(host))?.greeted)
     const connected = Promise.all(greetings).then(() => 'connected' as const)
     try {
       // They are on one network.
       const listener = await this.#listen(await this.#addressTowards(hosts[0] as Host))
       const command = await starter.command(hosts)
-      const input: AgentStart = { protocol: PROTOCOL, version, ...listener, keys: this.#keys, lease, isEmbedded }
+      const input: AgentStart = { protocol: PROTOCOL, version, ...listener, keys: this.#keys, lease, mayBeStopped }
       const deadline = performance.now() + startLimit * 1000
       for (let attempt = 1; this.#state === 'starting'; attempt++) {
         log.info({ command, ...listener }, 'starting agents')

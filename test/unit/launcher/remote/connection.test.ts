@@ -1,4 +1,7 @@
 import { randomBytes } from 'node:crypto'
+import { createSocket } from 'node:dgram'
+import { once } from 'node:events'
+import { createServer, type AddressInfo, type Socket } from 'node:net'
 import { setTimeout as pause } from 'node:timers/promises'
 import { expect } from 'chai'
 import { AgentConnections, LauncherConnection, SplitStreams } from '../../../../src/launcher/remote/connection.ts'
@@ -42,6 +45,29 @@ describe('the connections of agents', () => {
       await served
       expect([reports[0], reports.at(-1)]).to.deep.equal(['agent {"type":"gone","rank":1}', 'agent has ended'])
     })
+
+  it('pile up no probes for a launcher that is stopped, and notice when it is gone', async () => {
+    const sockets: Socket[] = []
+    const server = createServer((socket) => sockets.push(socket.on('error', () => {})))
+    const echo = createSocket('udp4').bind(0, '127.0.0.1')
+    await Promise.all([once(server.listen(0, '127.0.0.1'), 'listening'), once(echo, 'listening')])
+    const endpoint = `tcp://127.0.0.1:${(server.address() as AddressInfo).port}`
+    const options = { name: 'agent', endpoint, keys: 'none', lease: 5, mayBeStopped: true, broken: () => {} } as const
+    const launcher = new LauncherConnection(options)
+    try {
+      const lost = new Promise<number>((resolve) => launcher.keepAlive(0.1, echo.address().port, SECRET, resolve))
+      // A lease has eight beats.
+      for (let beats = 0; beats < 40; beats++) await once(echo, 'message')
+      expect(sockets.length).to.be.below(10)
+      server.close()
+      for (const socket of sockets) socket.destroy()
+      expect(await lost).to.equal(0.1)
+    } finally {
+      launcher.close()
+      echo.close()
+      server.close()
+    }
+  })
 
   it('pile up no beats for a launcher that does not answer, and carry them again when it does', async () => {
     let [datagrams, beats] = [0, 0]
