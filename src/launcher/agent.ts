@@ -57,6 +57,8 @@ export interface HostFailure {
   readonly words: readonly string[]
   /** The words of a command that logs in to the host, quoted for a shell; none if zmpirun does not log in there. */
   readonly login: readonly string[]
+  /** The next step if the host refuses logins, and a scheduler offers another way to it. */
+  readonly otherWay?: string | undefined
 }
 
 export interface Agent {

@@ -6,7 +6,8 @@ import { bufferBytes, spinMicroseconds } from '../protocol/environment.ts'
 import { parseAlgorithms } from '../collectives/select.ts'
 import { isWindows } from '../protocol/windows.ts'
 import { counted } from '../text.ts'
-import { findAllocation, parseHostList, parseHostfile, readTextFile, selectHosts, type HostEntry } from './hosts.ts'
+import { findAllocation, parseHostList, parseHostfile, readTextFile, schedulerOf, selectHosts } from './hosts.ts'
+import type { HostEntry } from './hosts.ts'
 import { judge, resolveHosts, type Demand, type Machine } from './machine.ts'
 import { map, type Host, type Mapping } from './mapping.ts'
 import { colonHint, type LaunchOptions } from './options.ts'
@@ -122,7 +123,7 @@ function networkOf(options: LaunchOptions, entries: readonly HostEntry[]): Plan[
   return { interface: network, sshArguments: port === undefined ? options.sshArguments : `-p ${port}` }
 }
 
-/** The user's hosts go before those of a scheduler, and those before this machine. Slurm reaches only what it has allocated. */
+/** The user's hosts go before those of a scheduler, and those before this machine. srun and qrsh reach only the hosts of their job. */
 function chooseHosts(options: LaunchOptions, environment: NodeJS.ProcessEnv): HostChoice {
   const named = readEntries(options, environment)?.map((entry) => ({
     ...entry,
@@ -134,10 +135,12 @@ function chooseHosts(options: LaunchOptions, environment: NodeJS.ProcessEnv): Ho
   const allocation = isFree ? undefined : findAllocation(environment, readTextFile)
   if (wanted === 'slurm' && allocation?.launcher !== 'slurm')
     throw new UsageError('--launcher slurm: this is no job of Slurm; get one first: salloc -n 4 zmpirun … (or sbatch)')
+  if (wanted === 'qrsh' && schedulerOf(environment) !== 'Grid Engine')
+    throw new UsageError('--launcher qrsh: this is no parallel job of Grid Engine; submit one: qsub -pe mpi 4 job.sh')
   const launcher = wanted ?? (allocation?.launcher === 'slurm' ? 'slurm' : 'ssh')
   const ownName = allocation?.ownName
   if (named === undefined) return { entries: allocation?.hosts, ownName, launcher, origin: allocation?.name }
-  if (launcher !== 'slurm' || allocation === undefined)
+  if (launcher === 'ssh' || allocation === undefined)
     return { entries: named, ownName: undefined, launcher, origin: undefined }
   return { entries: selectHosts(allocation, named), ownName, launcher, origin: `a part of ${allocation.name}` }
 }

@@ -260,6 +260,8 @@ const HOST_REMEDIES: Readonly<Record<string, RegExp>> = {
   'scancel, a time limit or the failure of a node does that: see sacct': /Slurm has ended it/,
   'the node may be down (sinfo -N): ask for another one': /Slurm cannot start its agent/,
   "add Slurm's commands to PATH, or start the container by srun, without zmpirun": /(srun|scontrol) is not in PATH/,
+  'ask for a parallel environment with control_slaves TRUE (qconf -sp NAME), or leave out --launcher qrsh':
+    /execution daemon on host .* didn't accept task/,
   'correct the name, or write its HostName into ~/.ssh/config': /name is not known here/,
   'correct the user name, or let the host know your key: ssh-copy-id $TARGET': /Permission denied/,
   'if you expect the new key, remove the old one by the command above': /Host key for .* has changed/,
@@ -275,8 +277,13 @@ const HOST_REMEDIES: Readonly<Record<string, RegExp>> = {
   '': /: install |\(ulimit -n\)/,
 }
 
-function afterHost({ host = '', isLost, login = [], reason = '', words = [] }: Partial<HostFailure> = {}): string {
+/** The words of ssh, or of a host, if nobody may log in there as zmpirun does. */
+const NO_LOGIN = /Permission denied \(|Host key verification failed|Connection (?:refused|closed)|ssh is not in PATH/
+
+function afterHost(failure: Partial<HostFailure> = {}): string {
+  const { host = '', isLost, login = [], reason = '', words = [], otherWay } = failure
   const text = [reason, ...words].join('\n')
+  if (otherWay !== undefined && NO_LOGIN.test(text)) return otherWay
   for (const [remedy, sign] of Object.entries(HOST_REMEDIES))
     if (sign.test(text))
       return remedy.replace('$LOGIN', () => login.join(' ')).replace('$TARGET', () => login.slice(1).join(' '))

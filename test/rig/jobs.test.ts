@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto'
 import { expect } from 'chai'
-import { mkdirSync, writeFileSync } from 'node:fs'
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describeRig, program } from './rig.ts'
 import { expectLines, WHOLE_SUITE } from './whole-suite.ts'
@@ -112,6 +112,42 @@ describeRig('a job on three hosts', (rig) => {
     expect(await job.ended, job.stderr).to.equal(0)
     expect(job.stderr).to.match(/^hosts: job 7.head of PBS\n/)
     expect(job.lines.slice(1).map((line) => line.split(' ')[2])).to.deep.equal(['h2', 'h2', 'h3'])
+  })
+
+  describe('in a job of Grid Engine', () => {
+    /** Variables of the job. Its qrsh runs a command by ssh, hands on one variable as `-V` does with all, and notes the status. */
+    function gridEngine(hosts: string): Record<string, string> {
+      const { directory, sshArguments } = rig.hosts
+      const qrsh = `#!/bin/sh
+        [ "$1 $2" = '-inherit -V' ] || exit 2
+        ssh ${sshArguments} "$3" "export GIVEN=$GIVEN; $4"
+        status=$?
+        sleep 0.3
+        echo "$3 $status" >> "$SGE_BINARY_PATH/ends"`
+      writeFileSync(join(directory, 'qrsh'), qrsh, { mode: 0o755 })
+      writeFileSync(join(directory, 'pe_hostfile'), hosts)
+      return { JOB_ID: '7', PE_HOSTFILE: join(directory, 'pe_hostfile'), SGE_BINARY_PATH: directory, GIVEN: 'qsub' }
+    }
+
+    it('starts its agents by qrsh, and lets that end by itself', async () => {
+      const variables = gridEngine('h2 2 all.q@h2 UNDEFINED\nh3 1 all.q@h3 UNDEFINED\n')
+      // Only ssh knows the names of these hosts, so zmpirun must be told their network.
+      const job = rig.run(
+        ['--launcher', 'qrsh', '--interface', `${rig.hosts.ownAddress}/24`, program('tell.mjs')],
+        variables,
+      )
+      expect(await job.ended, job.stderr).to.equal(0)
+      expect(job.stdout.match(/"GIVEN":"qsub"/g)).to.have.length(3)
+      const ends = readFileSync(join(rig.hosts.directory, 'ends'), 'utf8')
+      expect(ends.trim().split('\n')).to.have.members(['h2 0', 'h3 0'])
+      expect(await rig.hosts.leftovers()).to.deep.equal([])
+    })
+
+    it('names qrsh if a host refuses ssh', async () => {
+      const job = rig.run([program('ring.mjs')], gridEngine('stranger 2 all.q@stranger UNDEFINED\n'))
+      expect(await job.ended, job.stderr).to.equal(69)
+      expect(job.stderr).to.include('next: let Grid Engine start the ranks: --launcher qrsh')
+    })
   })
 
   it('ends on Ctrl-C, everywhere', async () => {

@@ -102,7 +102,7 @@ export class Fleet implements Agent {
 
   async close(): Promise<void> {
     const { starter } = this.#options
-    const isPatient = starter.isCommon === true && this.#state === 'running'
+    const isPatient = starter.isOfScheduler === true && this.#state === 'running'
     this.#state = 'over'
     await Promise.all([this.#local?.close(), ...[...this.#hosts.values()].map((host) => host.close())])
     this.#connections.close()
@@ -269,14 +269,15 @@ export class Fleet implements Agent {
 
   /** Hosts with the same reason are told together. */
   #fail(failures: readonly Failure[]): void {
+    const { starter } = this.#options
     const textOf = ({ reason, words }: Failure): string => [reason, ...words].join('\n')
     const told = [...new Set(failures.map(textOf))].map((text): HostFailure => {
       const alike = failures.filter((failure) => textOf(failure) === text)
       const hosts = alike.flatMap((failure) => failure.hosts)
-      const login = hosts.slice(0, 1).flatMap((host) => this.#options.starter.login?.(host) ?? [])
+      const login = hosts.slice(0, 1).flatMap((host) => starter.login?.(host) ?? [])
       const { reason, words } = alike[0] as Failure
       const host = hosts.map(({ name }) => name).join(', ')
-      return { host, isLost: false, reason, words, login: login.map(quoteForShell) }
+      return { host, isLost: false, reason, words, login: login.map(quoteForShell), otherWay: starter.otherWay }
     })
     this.#events.onHostsFailed(told)
     this.#abandon()

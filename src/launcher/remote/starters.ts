@@ -1,9 +1,11 @@
 /**
- * How the agents of other hosts are started: by ssh, by Slurm's srun, or on this machine to try out a job of several hosts. A
- * `Starter` makes the commands, and a `Start` is such a command while it runs.
+ * How the agents of other hosts are started: by ssh, by Slurm's srun, by Grid Engine's qrsh, or on this machine to try out a job of
+ * several hosts. A `Starter` makes the commands, and a `Start` is such a command while it runs.
  */
 import type { Socket } from 'node:net'
+import { join } from 'node:path'
 import type { HostFailure, ProcessEnd } from '../agent.ts'
+import { schedulerOf } from '../hosts.ts'
 import { splitWords } from '../options.ts'
 import type { Host } from '../mapping.ts'
 import type { Plan } from '../plan.ts'
@@ -14,8 +16,12 @@ import { quoteForShell } from '../../text.ts'
 import { AGENT_SCRIPT, outputOf, spawnStarter } from '../spawn.ts'
 
 export interface Starter {
-  /** One command starts the agents of all hosts, and ends when they have ended. */
+  /** One command starts the agents of all hosts. */
   readonly isCommon?: boolean
+  /** The scheduler takes it for a failure if the command is ended before its agents. */
+  readonly isOfScheduler?: boolean
+  /** The next step if the hosts refuse this way, and there is another. */
+  readonly otherWay?: string | undefined
   /** Of the command. @default that of this process */
   readonly environment?: NodeJS.ProcessEnv
   /** The command that starts the agents of these hosts. Each agent gets its host's name, as `nameOf` returns it. */
@@ -51,14 +57,24 @@ export function createStarter(launcher: Plan['launcher'], sshArguments = '', env
         realName: (host) => ask([...sshWords(ssh, words, host), '-G', '--', host.name], /^hostname (\S+)$/m, host.name),
         login: (host) => [ssh, ...words, nameOf(host)],
         isPassing: ({ code }, lines) => isPassing(code, lines.join('\n')),
+        otherWay:
+          schedulerOf(environment) === 'Grid Engine' ? 'let Grid Engine start the ranks: --launcher qrsh' : undefined,
       }
     }
+    case 'qrsh':
+      return {
+        isOfScheduler: true,
+        environment,
+        command: ([host]) => qrshCommand(environment, (host as Host).name, program),
+        realName: ({ name }) => name,
+      }
     case 'slurm': {
       const own = srunEnvironment(environment)
       let isExternal = false
       return {
         // Slurm may allow a user only a few commands a second.
         isCommon: true,
+        isOfScheduler: true,
         environment: own,
         async command(hosts) {
           isExternal = hasExternalLauncher(await outputOf(['srun', '--version'], own).catch(() => ''))
@@ -221,6 +237,12 @@ export function isPassing(code: number | undefined, words: string): boolean {
       words,
     )
   )
+}
+
+/** A task of this job of Grid Engine, with all variables of the job. The job's PATH seldom has qrsh. */
+function qrshCommand({ SGE_BINARY_PATH = '' }: NodeJS.ProcessEnv, host: string, program: AgentProgram): string[] {
+  const script = agentScript(program, quoteForShell(host))
+  return [join(SGE_BINARY_PATH, 'qrsh'), '-inherit', '-V', host, `exec /bin/sh -c ${quoteForShell(script)}`]
 }
 
 /** The agents' step, which zmpirun alone ends. `isExternal`: srun knows `--external-launcher`. */

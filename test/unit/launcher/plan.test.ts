@@ -43,6 +43,7 @@ describe('planJob', () => {
   const refusals: [string, RegExp][] = [
     ['-n 2 --stdin 2 a.js', /^--stdin 2: must be a rank from 0 to 1, all or none$/],
     ['--launcher slurm a.js', /^--launcher slurm: this is no job of Slurm; get one first: salloc -n 4 zmpirun/],
+    ['--launcher qrsh a.js', /^--launcher qrsh: this is no parallel job of Grid Engine; submit one: qsub -pe/],
     [
       '-n 400 a.js',
       /^400 ranks on this machine need 1253 descriptors in the process that starts them, and the limit is 1024: .*ulimit -n 1253/,

@@ -59,6 +59,10 @@ describe('failureBlock', () => {
       'correct the user name, or let the host know your key: ssh-copy-id -p 22 bob@h2',
     ],
     ['Host key verification failed.', 'log in once and confirm the key of the host: ssh -p 22 bob@h2'],
+    [
+      `error: executing task of job 8 failed: execution daemon on host "h2" didn't accept task`,
+      'ask for a parallel environment with control_slaves TRUE (qconf -sp NAME), or leave out --launcher qrsh',
+    ],
     ['node not found (PATH=/bin)', 'install Node there at the same path as here'],
     [
       'program /p/ring.ts not found: there is no /p/ring.ts',
