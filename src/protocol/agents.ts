@@ -147,6 +147,8 @@ export type Report =
   | { readonly type: 'refused'; readonly reason: string }
   /** The scheduler that has started this agent has sent it this signal, which is meant for the job. */
   | { readonly type: 'signalled'; readonly signal: NodeJS.Signals }
+  /** That scheduler is about to stop this agent and its ranks, or has let them go on. */
+  | { readonly type: 'suspended'; readonly isSuspended: boolean }
   | { readonly type: 'started'; readonly rank: number; readonly pid: number }
   | { readonly type: 'unstartable'; readonly rank: number; readonly code: string; readonly message: string }
   | StreamMessage

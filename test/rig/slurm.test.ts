@@ -193,6 +193,17 @@ describeSlurm('zmpirun in a job of Slurm', (rig) => {
     expect(await rig.hosts.leftovers()).to.deep.equal([])
   })
 
+  it('goes on after Slurm has suspended the job for longer than the lease', async () => {
+    const job = rig.command(allocated('--lease', '2', program('until.mjs')))
+    await job.until('met', 6)
+    // Slurm stops the processes up to 2 s after the command.
+    const script = 'job=$(squeue -h -o %i) && scontrol suspend $job && sleep 6 && scontrol resume $job'
+    const suspension = rig.command(['sh', '-c', script])
+    expect(await suspension.ended, job.stderr + suspension.stderr).to.equal(0)
+    job.child.stdin?.end('go\n')
+    expect(await job.ended, job.stderr).to.equal(0)
+  })
+
   describe('by the example for sbatch', () => {
     interface Submitted {
       readonly job: string

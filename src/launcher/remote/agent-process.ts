@@ -246,6 +246,10 @@ export async function run(): Promise<void> {
       else if (!signal.startsWith('SIGUSR') && !(SHUTDOWN_SIGNALS.includes(signal) && ranks?.leave() === true))
         die(`was ended by ${signal}`)
     })
+  // Slurm announces by SIGTSTP that it suspends the job. Under salloc, zmpirun is not suspended with it.
+  if (isScheduled)
+    for (const signal of ['SIGTSTP', 'SIGCONT'] as const)
+      process.on(signal, () => connection?.send({ type: 'suspended', isSuspended: signal === 'SIGTSTP' }))
   process.on('uncaughtException', (error) => die(error.stack ?? String(error)))
   await serve()
 }

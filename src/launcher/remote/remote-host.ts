@@ -101,6 +101,8 @@ export class RemoteHost {
         return this.#isInUse ? this.lose(message.reason) : this.#answer(message.reason)
       case 'signalled':
         return this.#options.events.onSignal(message.signal)
+      case 'suspended':
+        return this.#lease?.pause(message.isSuspended)
       default:
         if ('rank' in message && this.#ranks.has(message.rank)) this.#hearOf(message, bytes)
     }
