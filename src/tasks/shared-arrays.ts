@@ -63,7 +63,7 @@ export async function sharedArray<A extends TypedArray>(
   }
   if (obstacle === 'access')
     throw new RangeError(
-      `ranks of ${communicator.name} cannot open each other's memory through /proc; legal: ranks of one user in one container, with free descriptors, or remoteArray`,
+      `ranks of ${communicator.name} cannot open each other's memory through /proc; legal: ranks of one user in one container (Apptainer: --sharens), with free descriptors, or remoteArray`,
     )
   if (obstacle === 'host')
     throw new RangeError(
