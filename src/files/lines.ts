@@ -4,6 +4,7 @@ import { closeSync, existsSync, fstatSync, openSync, readSync, statSync } from '
 import { open, type FileHandle } from 'node:fs/promises'
 import { crc32 } from 'node:zlib'
 import { refreshDirectoryOf } from '../directories.ts'
+import { withErrorName } from '../errors.ts'
 import { hostName, world, type Communicator } from '../index.ts'
 import { agree, fromRoot } from '../together.ts'
 import { checkCall, onAllRanks } from './calls.ts'
@@ -227,6 +228,16 @@ const PIECE = 64 * 1024
 /** Bytes of the longest text. */
 const { MAX_STRING_LENGTH } = constants
 
+/** Returns the same error, with the file in its message. Node names none if a read fails. */
+function withPath(error: unknown, path: string | URL): Error {
+  const named = withErrorName(error)
+  const next = named.code === 'ESTALE' ? '; next: let no other host remove or replace it while ranks read it' : ''
+  named.message = `${named.message} '${String(path)}'${next}`
+  // The stack begins with the message.
+  Error.captureStackTrace(named)
+  return named
+}
+
 /** A text file that this rank has open. */
 export type TextFile = ReturnType<typeof textFile>
 
@@ -246,8 +257,10 @@ function textFile(
     let [held, start] = [0, from]
     while (start < to) {
       const position = start + held
-      const { bytesRead } = await file.read(buffer, held, Math.min(buffer.length - held, to - position), position)
-      if (bytesRead === 0) throw new Error(`the file was shortened to ${position} bytes while ranks read it`)
+      const { bytesRead } = await file
+        .read(buffer, held, Math.min(buffer.length - held, to - position), position)
+        .catch((error: unknown) => Promise.reject(withPath(error, path)))
+      if (bytesRead === 0) throw new Error(`${String(path)} was shortened to ${position} bytes while ranks read it`)
       held += bytesRead
       const whole = start + held === to ? held : buffer.lastIndexOf(NEWLINE, held - 1) + 1
       const end = whole === 0 && held > MAX_STRING_LENGTH ? held : whole

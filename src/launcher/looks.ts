@@ -384,8 +384,9 @@ export class Looks {
   }
 }
 
-/** The next step after an error of the file system. Other problems, such as a state that is too large, do not lie in the directory. */
+/** The next step after a save has failed. Other problems, such as a state that is too large, name their own. */
 function adviceFor(problem: string, directory: string): string {
+  if (problem.includes('allocation failed')) return '; next: give that rank memory for its state twice (ulimit -v)'
   if (/^(ENOSPC|EDQUOT):/.test(problem)) return `; next: make room for three versions of the state in ${directory}`
   return /^E[A-Z]+:/.test(problem) ? `; next: let that rank write to ${directory}` : ''
 }

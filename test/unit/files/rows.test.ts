@@ -1,6 +1,6 @@
 import { mkdtempSync, rmSync, truncateSync, writeFileSync } from 'node:fs'
-import { appendFile } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
+import { appendFile, open } from 'node:fs/promises'
+import { constants, tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect } from 'chai'
 import { lines, rows, type TableOptions } from '../../../src/files/index.ts'
@@ -206,6 +206,42 @@ describe('rows of a table', () => {
     const found = await Promise.all((jobs[1] as TestJob).ranks.map((rank) => joined(lines(path, rank))))
     expect(found[0]).to.match(/table\.csv, line 3: it is too long for a string; legal: lines of up to \d+ MiB/)
     expect(found[1]).to.equal('last')
+  })
+
+  describe('name their file', () => {
+    /** The error of a loop, if something happens after its first line. */
+    async function errorAfter(event: () => void): Promise<NodeJS.ErrnoException | undefined> {
+      writeFileSync(path, 'a line\n'.repeat(100_000))
+      const all = lines(path, (jobs[0] as TestJob).ranks[0])
+      await all.next()
+      event()
+      try {
+        while ((await all.next()).done !== true);
+      } catch (error) {
+        return error as NodeJS.ErrnoException
+      }
+      return undefined
+    }
+
+    it('if it is shortened meanwhile', async () => {
+      expect((await errorAfter(() => truncateSync(path)))?.message).to.include(`${path} was shortened`)
+    })
+
+    it('if another host of NFS removes it meanwhile', async () => {
+      const file = await open(import.meta.filename)
+      await file.close()
+      const ofFiles = Object.getPrototypeOf(file) as { read: unknown }
+      const original = ofFiles.read
+      const errno = -constants.errno.ESTALE
+      const stale = Object.assign(new Error(`Unknown system error ${errno}, read`), { errno })
+      try {
+        const error = await errorAfter(() => (ofFiles.read = () => Promise.reject(stale)))
+        expect(error?.code).to.equal('ESTALE')
+        expect(error?.stack).to.include(`ESTALE: stale file handle, read '${path}'; next: let no other host remove`)
+      } finally {
+        ofFiles.read = original
+      }
+    })
   })
 
   it('refuse wrong arguments at once', () => {

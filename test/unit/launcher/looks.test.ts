@@ -145,6 +145,7 @@ describe('looks', () => {
   for (const [problem, next] of [
     ['ENOSPC: no space left on device, write', '; next: make room for three versions of the state in /state'],
     ['EROFS: read-only file system', '; next: let that rank write to /state'],
+    ['Array buffer allocation failed', '; next: give that rank memory for its state twice (ulimit -v)'],
     ['its state has 5000000000 bytes; legal: 4 GiB under Node 20', ''],
   ])
     it(`name the next step, and the older state, if the last save fails by ${problem}`, () => {
