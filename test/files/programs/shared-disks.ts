@@ -56,8 +56,9 @@ Object.assign(promises, {
   async open(...[name, ...rest]: Parameters<typeof open>) {
     // So a minute passes in some tries.
     skip(3000)
-    if (world.rank === 0)
-      return disk.takesWholeFiles === true ? inBucket(name, await open(name, ...rest)) : open(name, ...rest)
+    // Only a file that is written is uploaded.
+    const isUploaded = disk.takesWholeFiles === true && name !== path
+    if (world.rank === 0) return isUploaded ? inBucket(name, await open(name, ...rest)) : open(name, ...rest)
     if (disk.refusals !== undefined && disk.refusals-- > 0) throw new Error('EINVAL')
     if (isMissed(name)) throw new Error('ENOENT')
     const isStale = name === path && disk.staleOpens !== undefined && disk.staleOpens-- > 0
