@@ -102,7 +102,7 @@ export class Fleet implements Agent {
 
   async close(): Promise<void> {
     const { starter } = this.#options
-    const isPatient = starter.isOfScheduler === true && this.#state === 'running'
+    const isPatient = starter.mustEndByItself === true && this.#state === 'running'
     this.#state = 'over'
     await Promise.all([this.#local?.close(), ...[...this.#hosts.values()].map((host) => host.close())])
     this.#connections.close()

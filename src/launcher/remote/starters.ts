@@ -19,7 +19,7 @@ export interface Starter {
   /** One command starts the agents of all hosts. */
   readonly isCommon?: boolean
   /** The scheduler takes it for a failure if the command is ended before its agents. */
-  readonly isOfScheduler?: boolean
+  readonly mustEndByItself?: boolean
   /** The next step if the hosts refuse this way, and there is another. */
   readonly otherWay?: string | undefined
   /** Of the command. @default that of this process */
@@ -63,7 +63,7 @@ export function createStarter(launcher: Plan['launcher'], sshArguments = '', env
     }
     case 'qrsh':
       return {
-        isOfScheduler: true,
+        mustEndByItself: true,
         environment,
         command: ([host]) => qrshCommand(environment, (host as Host).name, program),
         realName: ({ name }) => name,
@@ -74,7 +74,7 @@ export function createStarter(launcher: Plan['launcher'], sshArguments = '', env
       return {
         // Slurm may allow a user only a few commands a second.
         isCommon: true,
-        isOfScheduler: true,
+        mustEndByItself: true,
         environment: own,
         async command(hosts) {
           isExternal = hasExternalLauncher(await outputOf(['srun', '--version'], own).catch(() => ''))
