@@ -73,6 +73,16 @@ describe('ranks that know each other by variables @more', function () {
     expect(ended).to.deep.equal(Array.from({ length: 3 }, () => ({ code: 0, stdout: '3 warned\n', stderr: '' })))
   })
 
+  it('go on after a scheduler has suspended rank 0 and its proxy for longer than the lease', async () => {
+    const words = ['setsid', '--wait', process.execPath, program('suspended.mjs')]
+    const job = { ...SECRET, ZMPI_LEASE: '2', JOB_ID: '7', PE_HOSTFILE: '/not/read' }
+    const ended = await together(
+      [words, words, words],
+      [0, 1, 2].map((rank) => ({ ...torchrun(rank), ...job })),
+    )
+    expect(ended).to.deep.equal(Array.from({ length: 3 }, () => ({ code: 0, stdout: '3 go on\n', stderr: '' })))
+  })
+
   it('all end when one is killed', async () => {
     const ended = await asRanks(3, [program('fail.mjs'), 'kill', '0'], (rank) => ({ ...torchrun(rank), ...SECRET }))
     expect(ended.every(({ code }) => code !== 0)).to.equal(true)

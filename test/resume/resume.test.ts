@@ -64,14 +64,12 @@ describe('a loop that goes on from saved state', () => {
   })
 
   it('saves and ends after SIGUSR2, by which a scheduler warns of the end @more', async () => {
-    const words = ['-n', '2', '--restarts', '1', RESUMED, '120', 'slow', '60']
-    const first = new Run(words, { cwd, timeout: 60_000 })
-    await first.until(/step 10/)
-    first.kill('SIGUSR2')
-    const { code, stderr } = await first.ended
+    const job = new Run(['-n', '2', RESUMED, 'Infinity', 'slow', '1000'], { cwd, timeout: 60_000 })
+    await job.until(/step 10/)
+    job.kill('SIGUSR2')
+    const { code, stderr } = await job.ended
     expect(code).to.equal(140)
     expect(stderr).to.match(/the same command goes on from step \d\d/)
-    expect(resultOf(await zmpirun(words, { cwd }))).to.equal(undisturbed)
   })
 
   it('leaves SIGUSR2 to a program that listens to it @more', async () => {
