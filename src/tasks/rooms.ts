@@ -2,6 +2,7 @@
  * A file in memory that a pool and its ranks on one host have open. Its rooms hold large values, because a stream copies those in small
  * pieces. Its table is free for other uses.
  */
+import { readOr } from '../errors.ts'
 import { loadNative, type Native } from '../transport/native.ts'
 import { closeFile, createFile, openFile, type FileOffer } from '../transport/shared-memory/memory-file.ts'
 import { memoryOf, type Memory } from '../wire/body.ts'
@@ -17,11 +18,18 @@ const ROOM_BYTES = 64 * 2 ** 20
 const LONGEST_KEPT = 32 * 2 ** 20
 /** Each process maps the beginning of each place, because to copy there takes a third of the time of a read or write. */
 const WINDOW = 4 * 2 ** 20
+/** The first use of a window costs as much as about 20 later ones gain. So a room gets a wider one only after so many longer values. */
+const WIDE_AFTER = 32
 /** The first page has the text by which the file is recognised, and from this word on, for each room whether it is full. */
 const [FIRST_PAGE, FULL] = [4096, 512]
 export const TABLE_BYTES = WINDOW - FIRST_PAGE
 /** The windows of files that were closed. Their addresses cannot be given back. */
 const unused: ArrayBuffer[] = []
+
+/** A room keeps the memory of a value of up to so many bytes. */
+function keptBy(room: number): number {
+  return Math.min(Math.floor(ROOM_BYTES / (room - 1)), LONGEST_KEPT)
+}
 
 export interface Rooms {
   /** `TABLE_BYTES` that all processes see. They are zeros at first. */
@@ -43,6 +51,10 @@ export class RoomFile implements Rooms {
   readonly #native = loadNative() as Native
   /** By their places. */
   readonly #windows = new Map<number, Memory>()
+  /** Each has all that its room keeps. They take many addresses, so only values that are longer than `WINDOW` make one. */
+  readonly #wideWindows = new Map<number, Memory>()
+  /** By their rooms: such values that this process has stored or loaded since the room last gave its memory back. */
+  readonly #longValues = new Map<number, { readonly count: number; readonly longest: number }>()
 
   /** Returns undefined where there can be no such file. */
   static create(): RoomFile | undefined {
@@ -77,9 +89,11 @@ export class RoomFile implements Rooms {
     while (room <= ROOMS && Atomics.compareExchange(words, FULL + room, 0, 1) !== 0) room++
     if (room > ROOMS) return undefined
     try {
-      if (record.length > WINDOW) recordsIn(this.#file).set(room * PLACE, record)
-      else writeRecord(this.#window(room), 0, record)
+      const window = this.#windowFor(room, record.length)
+      if (window === undefined) recordsIn(this.#file).set(room * PLACE, record)
+      else writeRecord(window, 0, record)
     } catch (error) {
+      this.#longValues.delete(room)
       this.discard(room)
       this.free(room)
       throw error
@@ -88,15 +102,14 @@ export class RoomFile implements Rooms {
   }
 
   load(room: number): unknown {
-    if (this.#lengthOf(room) <= WINDOW) return readRecord(this.#window(room), 0)
+    const window = this.#windowFor(room, this.#lengthOf(room))
+    if (window !== undefined) return readRecord(window, 0)
     const { decode } = recordsIn(this.#file).get(room * PLACE)
     return decode()
   }
 
   discard(room: number): void {
-    const length = this.#lengthOf(room)
-    if ((room - 1) * length >= ROOM_BYTES || length > LONGEST_KEPT)
-      this.#native.discard(this.#file, room * PLACE, PLACE)
+    if (this.#lengthOf(room) > keptBy(room)) this.#native.discard(this.#file, room * PLACE, PLACE)
   }
 
   free(room: number): void {
@@ -106,25 +119,40 @@ export class RoomFile implements Rooms {
   /** Nobody may use the table afterwards: its memory will be that of another file. */
   close(): void {
     closeFile(this.#file)
-    for (const { bytes } of this.#windows.values()) {
+    for (const { bytes } of [...this.#windows.values(), ...this.#wideWindows.values()]) {
       const memory = bytes.buffer as ArrayBuffer
       this.#native.unmapper(memory)()
       unused.push(memory)
     }
     this.#windows.clear()
+    this.#wideWindows.clear()
   }
 
   #lengthOf(room: number): number {
     return this.#window(room).doubles[1] as number
   }
 
-  #window(place: number): Memory {
-    const known = this.#windows.get(place)
+  /** Undefined if a value of this length needs a read or write. */
+  #windowFor(room: number, length: number): Memory | undefined {
+    if (length <= WINDOW) return this.#window(room)
+    if (length > keptBy(room)) return void this.#longValues.delete(room)
+    const { count = 0, longest = 0 } = this.#longValues.get(room) ?? {}
+    this.#longValues.set(room, { count: count + 1, longest: Math.max(longest, length) })
+    // A write gets new memory in half the time. And it throws if there is none, where a window would kill the process.
+    if (count < WIDE_AFTER || length > longest) return undefined
+    // The process may have no addresses left.
+    return readOr(undefined, () => this.#window(room, keptBy(room)))
+  }
+
+  #window(place: number, bytes = WINDOW): Memory {
+    const windows = bytes > WINDOW ? this.#wideWindows : this.#windows
+    const known = windows.get(place)
     if (known !== undefined) return known
-    const memory = unused.pop() ?? this.#native.map(this.#file, place * PLACE, WINDOW, 0)
-    this.#native.mapOver(memory, this.#file, place * PLACE, WINDOW, 0)
+    const at = unused.findLastIndex(({ byteLength }) => byteLength === bytes)
+    const [memory = this.#native.map(this.#file, place * PLACE, bytes, 0)] = at < 0 ? [] : unused.splice(at, 1)
+    this.#native.mapOver(memory, this.#file, place * PLACE, bytes, 0)
     const window = memoryOf(Buffer.from(memory))
-    this.#windows.set(place, window)
+    windows.set(place, window)
     return window
   }
 }
