@@ -12,7 +12,7 @@ import { agree, fromRoot } from '../together.ts'
 import { loadNative } from '../transport/native.ts'
 import { inHugePages } from '../wire/new-memory.ts'
 import { bytesOf, isTypedArray, TYPED_ARRAYS } from '../wire/types.ts'
-import { checkCall, onAllRanks } from './calls.ts'
+import { checkCall, onAllRanks, withPath } from './calls.ts'
 import * as npy from './npy.ts'
 import { retrying, SHORT_WAIT } from './stale.ts'
 
@@ -61,6 +61,8 @@ export async function writeArray(
       await earlier
       await writeBlock(path, block, start, own)
     })
+  } catch (error) {
+    throw withPath(error, path)
   } finally {
     end(earlier)
   }
@@ -362,18 +364,22 @@ export async function readArray<A extends TypedArray>(
   checkCall('readArray(path', options, ['start', 'shape', 'type'], communicator)
   // The program may change its options after the call.
   const [{ type }, place] = [options, { start: copyOf(options.start), shape: copyOf(options.shape) }]
+  const name = path instanceof URL ? fileURLToPath(path) : path
+  // To open a pipe could take for ever.
+  if ((await stat(path).catch(() => undefined))?.isFIFO() === true)
+    throw new TypeError(`${name} is a pipe, in which ranks cannot find their blocks; legal: a file on a disk`)
   const file = await open(path).catch(() => {
     // Another host may just have made the file.
     refreshDirectoryOf(path)
     return open(path)
   })
+  const fill = fillerOf(file, name)
   try {
-    const name = path instanceof URL ? fileURLToPath(path) : path
     const { size } = await file.stat()
     const start = Buffer.alloc(Math.min(size, npy.LEAST_HEADER))
-    await readAll(file, start, 0)
+    await fill(start, 0)
     const head = Buffer.alloc(Math.min(size, npy.headerLength(start, name)))
-    await readAll(file, head, 0)
+    await fill(head, 0)
     const { code, isNative, shape: whole } = npy.parseNpyHeader(head, name)
     const Type = npy.typeOf(code)
     const due = head.length + npy.elementCount(whole) * Type.BYTES_PER_ELEMENT
@@ -383,13 +389,26 @@ export async function readArray<A extends TypedArray>(
     if (wanted !== undefined && !(TYPED_ARRAYS.includes(wanted) && npy.codeOf(wanted) === npy.codeOf(Type)))
       throw new TypeError(`type is ${wanted.name ?? String(wanted)}; legal: ${Type.name}, which ${name} has`)
     const { start: from, shape } = blockIn(whole, place, communicator)
-    const array = new (wanted ?? Type)(npy.elementCount(shape))
+    const array = newBlock(wanted ?? Type, shape, name)
     // A rank that has not communicated has no system calls yet.
     if (array.byteLength >= LARGE) loadNative()
-    await readBlock(file, npy.placesIn(whole, from, shape), inHugePages(array), head.length, isNative)
+    await readBlock(fill, npy.placesIn(whole, from, shape), inHugePages(array), head.length, isNative)
     return { array: array as A, shape, start: from, whole }
+  } catch (error) {
+    throw withPath(error, name)
   } finally {
     await file.close()
+  }
+}
+
+function newBlock(Type: npy.ElementType, shape: readonly number[], name: string): TypedArray {
+  const count = npy.elementCount(shape)
+  try {
+    return new Type(count)
+  } catch (cause) {
+    const block = `a block of shape [${shape.join(', ')}] of ${name} has ${count * Type.BYTES_PER_ELEMENT} bytes`
+    const next = 'read smaller blocks one after the other, by the options start and shape'
+    throw new RangeError(`${block}, and this process gets no such array; next: ${next}`, { cause })
   }
 }
 
@@ -423,7 +442,7 @@ const MOST_BYTES = 2 ** 30
 
 /** Reads a block, with what lies between its elements. */
 async function readBlock(
-  file: FileHandle,
+  fill: Filler,
   places: npy.Places,
   array: TypedArray,
   begin: number,
@@ -438,16 +457,21 @@ async function readBlock(
     if (!isInLine) buffer ??= new (array.constructor as npy.ElementType)(READ / bytes)
     const read =
       buffer === undefined || isInLine ? array.subarray(at, next) : buffer.subarray(0, places.of(next - 1) + 1 - first)
-    await readAll(file, bytesOf(read), begin + first * bytes)
+    await fill(bytesOf(read), begin + first * bytes)
     if (!isInLine) npy.copyElements({ array: read, places, base: first }, npy.inLine(array, 0), at, next)
     if (!isNative) npy.swapBytes(array.subarray(at, next))
   }
 }
 
-async function readAll(file: FileHandle, bytes: Uint8Array, position: number): Promise<void> {
-  for (let done = 0; done < bytes.length;) {
-    const { bytesRead } = await file.read(bytes, done, Math.min(MOST_BYTES, bytes.length - done), position + done)
-    if (bytesRead === 0) throw new Error(`the file was shortened to ${position + done} bytes while it was read`)
-    done += bytesRead
+/** Fills all of `bytes` from this position of a file. */
+type Filler = (bytes: Uint8Array, position: number) => Promise<void>
+
+function fillerOf(file: FileHandle, name: string): Filler {
+  return async (bytes, position) => {
+    for (let done = 0; done < bytes.length;) {
+      const { bytesRead } = await file.read(bytes, done, Math.min(MOST_BYTES, bytes.length - done), position + done)
+      if (bytesRead === 0) throw new Error(`${name} was shortened to ${position + done} bytes while it was read`)
+      done += bytesRead
+    }
   }
 }

@@ -1,6 +1,6 @@
-/** The beginning that the functions of `zmpi/files` have in common: they check their arguments, and meet the other ranks. */
+/** All functions of `zmpi/files` check their arguments, meet the other ranks, and name their file in errors. */
 import { session } from '../bootstrap/world.ts'
-import { refusal } from '../errors.ts'
+import { refusal, withErrorName } from '../errors.ts'
 import { world, type Communicator } from '../index.ts'
 import { checkSpelling } from '../nearest.ts'
 import { together } from '../together.ts'
@@ -37,4 +37,24 @@ function warnOfTask(name: string): void {
   const text = `${name}() in a task waits for all ranks of the pool, and has only this rank's share of the file; next: pass the communicator self as its last argument`
   if (!hasWarned) process.stderr.write(`zmpi: warning: ${text}\n`)
   hasWarned = true
+}
+
+const NEEDS_ROOM =
+  'make room for the whole file; an earlier one of that name keeps its own room until the new one is written'
+const NEXT_STEPS: Readonly<Record<string, string>> = {
+  ESTALE: 'let no other host remove or replace it while ranks use it',
+  ENOSPC: NEEDS_ROOM,
+  EDQUOT: NEEDS_ROOM,
+}
+
+/** Returns the same error. If a call on an open file has failed, the message gets the path, which Node does not know there. */
+export function withPath(error: unknown, path: string | URL): Error {
+  const named = withErrorName(error)
+  if (named.errno === undefined || named.path !== undefined) return named
+  const next = NEXT_STEPS[named.code ?? '']
+  named.path = String(path)
+  named.message = `${named.message} '${named.path}'${next === undefined ? '' : `; next: ${next}`}`
+  // The stack begins with the message.
+  Error.captureStackTrace(named)
+  return named
 }

@@ -4,10 +4,9 @@ import { closeSync, existsSync, fstatSync, openSync, readSync, statSync } from '
 import { open, type FileHandle } from 'node:fs/promises'
 import { crc32 } from 'node:zlib'
 import { refreshDirectoryOf } from '../directories.ts'
-import { withErrorName } from '../errors.ts'
 import { hostName, world, type Communicator } from '../index.ts'
 import { agree, fromRoot } from '../together.ts'
-import { checkCall, onAllRanks } from './calls.ts'
+import { checkCall, onAllRanks, withPath } from './calls.ts'
 import { retrying, SHORT_WAIT } from './stale.ts'
 
 export interface LinesOptions {
@@ -227,16 +226,6 @@ const CHUNK = 256 * 1024
 const PIECE = 64 * 1024
 /** Bytes of the longest text. */
 const { MAX_STRING_LENGTH } = constants
-
-/** Returns the same error, with the file in its message. Node names none if a read fails. */
-function withPath(error: unknown, path: string | URL): Error {
-  const named = withErrorName(error)
-  const next = named.code === 'ESTALE' ? '; next: let no other host remove or replace it while ranks read it' : ''
-  named.message = `${named.message} '${String(path)}'${next}`
-  // The stack begins with the message.
-  Error.captureStackTrace(named)
-  return named
-}
 
 /** A text file that this rank has open. */
 export type TextFile = ReturnType<typeof textFile>

@@ -64,7 +64,7 @@ describe('the first failure', () => {
   for (const [refused, words, said] of [
     ['.new', [OVER_QUOTA, 'resume'], /rank 0: EDQUOT: disk quota exceeded.*next: make room for three versions/],
     ['lock', [OVER_QUOTA, 'resume'], /cannot write to \S+: EDQUOT: disk quota exceeded/],
-    ['.part', [OVER_QUOTA, 'array'], /Error: EDQUOT: disk quota exceeded/],
+    ['.part', [OVER_QUOTA, 'array'], /Error: EDQUOT: disk quota exceeded.*\.npy.*; next: make room for the whole file/],
     ['.out', ['--output', 'logs', OVER_QUOTA], /cannot write \S+ \(EDQUOT\)/],
     ['.html', ['--trace', 'trace.html', OVER_QUOTA], /cannot be written: EDQUOT: disk quota exceeded/],
   ] as const)

@@ -39,7 +39,7 @@ await write(0, world)
 // The disk is full, but not for the rank that makes the file.
 if (world.rank > 0) execFileSync('prlimit', ['--pid', String(process.pid), '--fsize=100000:unlimited'])
 const full = await write(1, world).catch((error: unknown) => error)
-ok(full instanceof Error && /EFBIG/.test(full.message), String(full))
+ok(full instanceof Error && full.message.endsWith(`EFBIG: file too large, write '${path}'`), String(full))
 if (world.rank > 0) execFileSync('prlimit', ['--pid', String(process.pid), '--fsize=unlimited:unlimited'])
 equal((await readArray(path)).array.at(-1), 0)
 await world.barrier()

@@ -9,6 +9,7 @@ import {
   truncateSync,
   writeFileSync,
 } from 'node:fs'
+import { open } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect } from 'chai'
@@ -240,6 +241,38 @@ describe('arrays in files', () => {
     writeFileSync(path, 'a,b\n')
     expect(await read()).to.match(/^TypeError: .* is no \.npy file/)
   })
+
+  it('are named if they cannot be read', async () => {
+    const error = await readArray(directory, {}, ranksOf(1)[0]).catch((reason: unknown) => reason)
+    expect(error).to.include({ code: 'EISDIR', path: directory })
+    expect(String(error)).to.include(`read '${directory}'`)
+  })
+
+  it('that are pipes are refused, although nobody writes to them', async () => {
+    execFileSync('mkfifo', [path])
+    expect(await readArray(path, {}, ranksOf(1)[0]).catch(String)).to.include(`TypeError: ${path} is a pipe`)
+  })
+
+  for (const [name, shape, text] of [
+    ['that are shortened meanwhile are named', '(4,)', /field\.npy was shortened to 128 bytes/],
+    [
+      'that are larger than memory come with the way to read them',
+      '(20000000, 10000000)',
+      /^RangeError: a block of shape \[10000000, 10000000\] of .*field\.npy has 80{14} bytes.*options start and shape$/,
+    ],
+  ] as const)
+    it(name, async () => {
+      writeFileSync(path, saved("'<f8'", shape, Buffer.alloc(0)))
+      const file = await open(path)
+      await file.close()
+      const ofFiles = Object.getPrototypeOf(file) as { stat: unknown }
+      const original = ofFiles.stat
+      // The file seems to have all its elements.
+      ofFiles.stat = () => Promise.resolve({ size: Number.MAX_SAFE_INTEGER })
+      const error = await readArray(path, {}, ranksOf(2)[0]).catch(String)
+      ofFiles.stat = original
+      expect(error).to.match(text)
+    })
 
   const python = (line: string): string =>
     execFileSync('python3', ['-c', `import numpy\n${line}`], { encoding: 'utf8', stdio: 'pipe' })
