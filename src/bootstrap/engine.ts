@@ -221,8 +221,9 @@ function slurm({ environment, parent }: EngineSurroundings): Found | undefined {
 }
 
 function kubernetes({ environment, hostName, hosts }: EngineSurroundings): Found | undefined {
-  const { JOB_COMPLETION_INDEX: index, ZMPI_SIZE } = environment
-  if (index === undefined) return undefined
+  const { JOB_COMPLETION_INDEX: index, ZMPI_SIZE, ZMPI_JOB } = environment
+  // A process that a rank of zmpirun has started is no pod, and its ZMPI_SIZE is that of the rank's job.
+  if (index === undefined || ZMPI_JOB !== undefined) return undefined
   const name = 'a Kubernetes Indexed Job'
   if (ZMPI_SIZE === undefined)
     throw new MpiError(

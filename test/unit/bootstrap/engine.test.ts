@@ -175,6 +175,7 @@ describe('other launchers', () => {
     ['prterun -n 1, when told so', { ...PRRTE, PMIX_RANK: '0', ZMPI_SIZE: '1' }],
     ['a Job of one pod', { JOB_COMPLETION_INDEX: '0', ZMPI_SIZE: '1' }],
     ['a Job of several pods, when told so', { JOB_COMPLETION_INDEX: '3', ZMPI_SIZE: '1' }],
+    ['a rank of zmpirun in a pod', { ...POD, ZMPI_JOB: '4711' }],
     ['prterun -n 4, when told so', { ...PRRTE, PMIX_RANK: '3', ZMPI_SIZE: '1' }],
   ] as const)
     it(`is alone under ${what}`, () => {
