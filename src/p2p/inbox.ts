@@ -2,7 +2,7 @@
 import type { MpiError } from '../errors.ts'
 import type { Body } from '../wire/body.ts'
 import { FLAG_FOLLOWED, FLAG_FREED, FLAG_SYNCHRONOUS, Kind, type Header } from '../wire/header.ts'
-import { ANY_SOURCE, matches, type Envelope, type Pattern } from '../wire/types.ts'
+import { ANY_SOURCE, type Envelope, type Pattern } from '../wire/types.ts'
 import { Arrival, keep } from './arrival.ts'
 import type { Delivery } from './delivery.ts'
 import type { Disagreement } from './disagreement.ts'
@@ -63,7 +63,7 @@ export class Inbox implements PeerMessages {
   readonly unexpected = new MatchList<Arrival>(false)
   /** Receives that wait. None matches any of those messages. */
   readonly #posted = new MatchList<PostedReceive>(true)
-  readonly #probes = new Set<PostedReceive>()
+  readonly #probes = new MatchList<PostedReceive>(true)
   readonly #freed = new FreedContexts()
   /** True once the script has ended: nobody will post a receive again. */
   #isClosing = false
@@ -112,10 +112,14 @@ export class Inbox implements PeerMessages {
 
   /** Takes a receive or probe back. Returns false if it has been matched. Then it completes. */
   cancel(receive: PostedReceive): boolean {
-    if (!this.#probes.delete(receive) && !this.#posted.remove(receive)) return false
+    if (!(receive.wanted === 'envelope' ? this.#probes : this.#posted).remove(receive)) return false
+    this.#endWait(receive)
+    return true
+  }
+
+  #endWait(receive: PostedReceive): void {
     this.#outstanding.end()
     receive.release()
-    return true
   }
 
   /** The board has completed a receive, with this signature. Returns false if the receive is over already. */
@@ -164,11 +168,12 @@ export class Inbox implements PeerMessages {
     if (receive === undefined) {
       this.unexpected.remove(arrival)
       peer.window.oweAnnouncement()
-    } else if (receive.expired === undefined) this.post(receive, true)
-    else {
-      this.#outstanding.end()
-      receive.reject(this.error(receive, receive.expired))
+      return
     }
+    const { expired, context, scope } = receive
+    if (expired === undefined && !this.#freed.has(context)) return void this.post(receive, true)
+    this.#endWait(receive)
+    receive.reject(expired === undefined ? freedMeanwhileError(receive, scope) : this.error(receive, expired))
   }
 
   fetch(arrival: Arrival): void {
@@ -204,13 +209,10 @@ export class Inbox implements PeerMessages {
 
   /** Ends a context: its receives and probes fail, its messages are dropped, and their senders get an error if they still wait. */
   forget(context: number, scope: Scope): void {
-    for (const receive of this.#posted.forget(context)) {
-      this.#outstanding.end()
-      receive.release()
+    for (const receive of [...this.#posted.forget(context), ...this.#probes.forget(context)]) {
+      this.#endWait(receive)
       receive.reject(freedMeanwhileError(receive, scope))
     }
-    for (const probe of [...this.#probes])
-      if (probe.context === context && this.cancel(probe)) probe.reject(freedMeanwhileError(probe, scope))
     this.#freed.add(context, scope.name)
     for (const arrival of this.unexpected.forget(context)) this.#drop(arrival)
   }
@@ -249,7 +251,10 @@ export class Inbox implements PeerMessages {
     }
     this.unexpected.add(arrival)
     if (arrival.signature !== 0) this.#disagreement.arrived(arrival)
-    for (const probe of this.#probes) if (matches(probe, arrival) && this.cancel(probe)) probe.resolve(arrival)
+    for (let probe; (probe = this.#probes.take(arrival)) !== undefined;) {
+      this.#endWait(probe)
+      probe.resolve(arrival)
+    }
   }
 
   #isUnwanted(arrival: Arrival): boolean {

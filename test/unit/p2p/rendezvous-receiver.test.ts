@@ -4,7 +4,7 @@ import { Codec } from '../../../src/wire/codec.ts'
 import { FLAG_IN_PACKETS, FLAG_NOTICE, Header, Kind } from '../../../src/wire/header.ts'
 import { PART_BYTES } from '../../../src/wire/parts.ts'
 import { Code } from '../../../src/wire/payload.ts'
-import { PEER, RankWithPeer, TAG } from '../../support/scripted-peer.ts'
+import { PEER, RankWithPeer, scope, TAG } from '../../support/scripted-peer.ts'
 import { SilentTransport } from '../../support/silent-transport.ts'
 
 const ADDRESS = 4096
@@ -199,6 +199,18 @@ describe('a receive whose call has failed', () => {
       for (const outcome of [received, failed]) expect(await outcome).to.deep.equal([undefined, 'the other half'])
       expect(rank.endpoint.isBusy).to.equal(false)
     })
+})
+
+describe('a receive whose communicator is freed while its message is under way', () => {
+  it('fails if the sender takes that message back', async () => {
+    const rank = new RankWithPeer(new SilentTransport())
+    const received = failure(rank.receive(undefined, { timeout: 60_000 }))
+    rank.arrive({ kind: Kind.announce, tag: TAG, type: Code.Buffer, bytes: PART_BYTES, id: ID })
+    rank.endpoint.inbox.forget(0, scope)
+    rank.arrive({ kind: Kind.refuse, id: ID })
+    expect(rank.endpoint).to.include({ isBusy: false, isLimited: false })
+    expect(await received).to.deep.equal(['ERR_FREED', 'receive: world was freed while it waited'])
+  })
 })
 
 describe('a long message of a collective on which the ranks disagree', () => {
