@@ -11,6 +11,7 @@ import { byteLengthOf, type TypedArray } from '../wire/types.ts'
 import type { Disagreement } from './disagreement.ts'
 import { callFacts, causeOfLoss, waitText, type CallSite, type CallSites, type Cause, type Scope } from './operation.ts'
 import type { Inbox } from './inbox.ts'
+import { EntryList } from './matching.ts'
 import type { Departures } from './peer.ts'
 import { PostedReceive } from './receive.ts'
 import type { Limits, Supervise } from './waits.ts'
@@ -189,7 +190,7 @@ const UNTIMED = 64
 
 class CallQueue {
   #isTaken = false
-  readonly #queue: (() => void)[] = []
+  readonly #queue = new EntryList<() => void>()
   readonly #supervise: Supervise
   #taken = 0
   #turned = 0
@@ -199,7 +200,7 @@ class CallQueue {
   }
 
   get isFree(): boolean {
-    return !this.#isTaken && this.#queue.length === 0
+    return !this.#isTaken && this.#queue.size === 0
   }
 
   /** Starts a call while the queue is free. Returns a promise only if the event loop must get a turn first. */
@@ -224,15 +225,16 @@ class CallQueue {
     return new Promise((resolve, reject) => {
       let release: (() => void) | undefined
       const begin = (): void => {
+        this.#queue.remove(begin)
         release?.()
         this.#isTaken = true
         start()
         resolve()
       }
-      this.#queue.push(begin)
+      this.#queue.add(begin)
       if (limits === undefined) return
       release = this.#supervise(limits, (cause) => {
-        this.#queue.splice(this.#queue.indexOf(begin), 1)
+        this.#queue.remove(begin)
         reject(error(cause))
       })
     })
@@ -240,7 +242,7 @@ class CallQueue {
 
   pass(): void {
     this.#isTaken = false
-    if (this.#queue.length > 0) this.#queue.shift()?.()
+    if (this.#queue.size > 0) this.#queue.first?.()
   }
 }
 

@@ -14,6 +14,15 @@ function alone(name: string, env: NodeJS.ProcessEnv = {}): { status: number | nu
   return spawnSync(process.execPath, [path], { encoding: 'utf8', env: { ...process.env, ...env }, timeout: 20_000 })
 }
 
+describe('collectives that all begin at once in shared memory', () => {
+  // If each call moved all that wait behind it, the job would take far longer than it may.
+  it('may be 400,000 @more', async function () {
+    this.timeout(150_000)
+    const { code, stderr } = await zmpirun(['-n', '2', program('many-collectives')], { timeout: 140_000 })
+    expect(code, stderr).to.equal(0)
+  })
+})
+
 for (const transport of ['auto', 'zmq'])
   describe(`ranks over --transport ${transport}`, function () {
     this.timeout(150_000)
