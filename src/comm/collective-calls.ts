@@ -26,7 +26,7 @@ import { isDepartureError, isMismatchError, MpiError } from '../errors.ts'
 import { isPromise } from '../globals.ts'
 import type { BoardCollectives, Round } from '../p2p/board-collectives.ts'
 import type { Endpoint } from '../p2p/endpoint.ts'
-import { captureCallSite, describeCallSite, type CallSite } from '../p2p/operation.ts'
+import { callKey, captureCallSite, describeCallSite, type CallSite } from '../p2p/operation.ts'
 import { PostedReceive } from '../p2p/receive.ts'
 import type { Limits } from '../p2p/waits.ts'
 import type { Codec } from '../wire/codec.ts'
@@ -288,7 +288,7 @@ class CollectiveChannel implements Channel, Round {
     const { context } = this
     // A block does not fit. The other messages of the call go on.
     if (isMismatchError(error) && !this.#endpoint.disagreement.ends(context, call)) return undefined
-    const failure = this.#endpoint.failCall(error, (other) => other.context === context && other.tag === call)
+    const failure = this.#endpoint.failCall(error, [callKey(context, call)])
     // Nobody waits for this rank if all its messages have begun. Such a channel also serves later calls.
     if (this.mayOverlap) return failure
     this.#failure = failure

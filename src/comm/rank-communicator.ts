@@ -419,7 +419,7 @@ export class RankCommunicator implements Communicator {
     sent.catch(() => endpoint.inbox.cancel(receive))
     const both = Promise.all([received, sent]).then(
       ([result]) => result,
-      (error: unknown) => endpoint.failCall(error, (other) => other === receive || other.promise === sent),
+      (error: unknown) => endpoint.failCall(error, [receive, sent]),
     )
     return endpoint.sites.isNoting ? endpoint.sites.note(both, operation) : both
   }

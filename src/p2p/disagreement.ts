@@ -9,7 +9,7 @@ import { MpiError } from '../errors.ts'
 import { FLAG_NOTICE, type Header } from '../wire/header.ts'
 import { textOf, type Body } from '../wire/body.ts'
 import type { Arrival } from './arrival.ts'
-import type { Scope } from './operation.ts'
+import { callKey, type Scope } from './operation.ts'
 import type { PostedReceive } from './receive.ts'
 import type { Outstanding } from './waits.ts'
 
@@ -156,7 +156,7 @@ export class Disagreement {
   }
 
   #ask(source: number, context: number, call: number, settle: (error: MpiError) => void): void {
-    const key = `${context} ${call}`
+    const key = callKey(context, call)
     const asked = this.#questions.get(key)
     if (asked !== undefined) {
       asked.settle.push(settle)
@@ -179,7 +179,7 @@ export class Disagreement {
   #fail(context: number, call: number, text: string): void {
     if (!this.#untold.has(context)) this.#untold.set(context, text)
     if (!this.ends(context, call - 1)) this.#failures.set(context, { call, text })
-    const key = `${context} ${call}`
+    const key = callKey(context, call)
     const question = this.#questions.get(key)
     this.#questions.delete(key)
     clearTimeout(question?.timer)

@@ -19,17 +19,25 @@ import { Delivery } from './delivery.ts'
 import { Disagreement } from './disagreement.ts'
 import { FailedCalls } from './failed-calls.ts'
 import { causeOfLoss, departedText, describeWaiting, endedError, CallSites, captureCallSite } from './operation.ts'
-import type { Departure, CallSite, Cause, Scope } from './operation.ts'
+import { callKey, isCollective, type Departure, type CallSite, type Cause, type Scope } from './operation.ts'
 import { Inbox } from './inbox.ts'
 import { BoardCollectives } from './board-collectives.ts'
 import { FirstContact, OpenSends, SendClock, Outgoing, SendBuffer } from './outgoing.ts'
 import { Departures, Peers, type Peer } from './peer.ts'
 import type { PostedReceive } from './receive.ts'
-import { MemoryInUse, Outstanding, PollBeforePost, Supervision, type Limits } from './waits.ts'
+import { MemoryInUse, OperationsByCall, Outstanding, PollBeforePost, Supervision, type Limits } from './waits.ts'
 
 export type WaitingOperation = PostedReceive | Outgoing
 
 const readsCaller = ({ settled, hasLeft, copy }: Outgoing): boolean => !settled && !hasLeft && copy === undefined
+
+/** The operations of a collective have the key of their call. Of others, the caller has the receive, or the promise of the send. */
+type OperationKey = string | PostedReceive | Promise<void>
+
+function keyOf(operation: WaitingOperation): OperationKey {
+  if (isCollective(operation.context)) return callKey(operation.context, operation.tag)
+  return operation instanceof Outgoing ? operation.promise : operation
+}
 
 interface EndpointOptions {
   readonly rank: number
@@ -70,6 +78,7 @@ export class Endpoint implements Receiver {
   /** Memory of the program that sends read, and that receives will write. */
   readonly #read = new MemoryInUse(readsCaller)
   readonly #written = new MemoryInUse<PostedReceive>(({ isWaiting }) => isWaiting)
+  readonly #byCall = new OperationsByCall(() => this.waiting(), keyOf)
   #board: BoardCollectives | undefined = undefined
 
   /** @param connect makes the transport, which delivers to this endpoint */
@@ -166,6 +175,7 @@ export class Endpoint implements Receiver {
     if (isAlone && signature === 0) polling.posted()
     outstanding.listen()
     const promise = receive.promise()
+    this.#byCall.add(receive)
     if (target !== undefined && signature === 0) this.#written.add(target, receive)
     if (limits !== undefined) this.#limit(receive, limits)
     if (isMatched) return promise
@@ -231,17 +241,14 @@ export class Endpoint implements Receiver {
    * A call of several operations has failed. Rejects with its error once the other operations have let go of the caller's memory,
    * which the program may then use again. So the error waits while a peer reads or writes that memory.
    */
-  failCall(reason: unknown, isOfCall: (operation: WaitingOperation) => boolean): Promise<never> {
+  failCall(reason: unknown, keys: readonly OperationKey[]): Promise<never> {
     const fail = async (): Promise<never> => {
       // The call may still be beginning its operations.
       await Promise.resolve()
       const ends: unknown[] = []
-      for (const receive of [...this.inbox.waiting()].filter(isOfCall)) void stopWriting(receive, failure, true)
-      for (const { transfers, sends } of this.peers) {
-        for (const receive of [...transfers].filter(isOfCall))
-          ends.push(stopWriting(receive, failure, transfers.divert(receive)))
-        for (const send of [...sends].filter(isOfCall)) ends.push(this.#stopReading(send, isLimitError(reason)))
-      }
+      for (const operation of keys.flatMap((key) => this.#byCall.find(key)))
+        if (operation instanceof Outgoing) ends.push(this.#stopReading(operation, isLimitError(reason)))
+        else if (operation.isWaiting) ends.push(stopWriting(operation, failure, this.#divert(operation)))
       await Promise.allSettled(ends)
       throw reason
     }
@@ -437,6 +444,7 @@ export class Endpoint implements Receiver {
       if (writer !== undefined)
         throw this.#conflict('value is memory into which', writer, 'will write', 'receive first, send other memory')
       peer.sends.begin(send, isLasting)
+      this.#byCall.add(send)
       if (isChecked && !send.settled) this.#read.add(send.body, send)
       if (limits !== undefined && !send.settled)
         send.onSettled(
@@ -516,12 +524,18 @@ export class Endpoint implements Receiver {
     return undefined
   }
 
+  /** Keeps a payload that is under way out of the target of its receive. Returns false if the peer was invited to write there. */
+  #divert(receive: PostedReceive): boolean {
+    const senders = receive.source === ANY_SOURCE ? this.peers.known : [this.peers.known[receive.source]]
+    return senders.every((peer) => peer?.transfers.divert(receive) ?? true)
+  }
+
   /** A collective has failed on a process. If that is this one, the call needs no message any more. */
   #callFailed(process: number, context: number, call: number): void {
     const isHere = process === this.rank
-    for (const receive of [...this.inbox.waiting()])
-      if (receive.context === context && receive.tag === call && (isHere || receive.source === process))
-        this.#failWithCall(receive, process)
+    for (const operation of this.#byCall.find(callKey(context, call)))
+      if (!(operation instanceof Outgoing) && operation.isWaiting && (isHere || operation.source === process))
+        this.#failWithCall(operation, process)
     if (isHere) this.inbox.dropCall(context, call)
   }
 

@@ -7,7 +7,8 @@ import { Arrival, keep } from './arrival.ts'
 import type { Delivery } from './delivery.ts'
 import type { Disagreement } from './disagreement.ts'
 import type { FailedCalls } from './failed-calls.ts'
-import { freedMeanwhileError, queuedText, waitText, type Cause, type Scope, type DescribedWait } from './operation.ts'
+import { freedMeanwhileError, isCollective, queuedText, waitText } from './operation.ts'
+import type { Cause, Scope, DescribedWait } from './operation.ts'
 import { MatchList } from './matching.ts'
 import type { Peer, PeerMessages } from './peer.ts'
 import type { PostedReceive } from './receive.ts'
@@ -118,6 +119,8 @@ export class Inbox implements PeerMessages {
   }
 
   #endWait(receive: PostedReceive): void {
+    // Its target is free again, even if nobody settles its promise.
+    receive.isWaiting = false
     this.#outstanding.end()
     receive.release()
   }
@@ -182,7 +185,10 @@ export class Inbox implements PeerMessages {
 
   /** The error of an operation that is given up, with what lies here unreceived. `site`: where it was called, if more is known. */
   error(waiting: DescribedWait, cause: Cause, site?: string): MpiError {
-    return waitText(waiting, cause, queuedText(this.unexpected, waiting), site)
+    const { context, scope } = waiting
+    // The program does not know the messages of collectives.
+    const queued = isCollective(context) ? '' : queuedText(this.unexpected.countsOf(context), scope)
+    return waitText(waiting, cause, queued, site)
   }
 
   /** Fails all that was posted and is hopeless now, and forgets what a peer has only announced. */

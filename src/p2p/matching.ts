@@ -74,11 +74,23 @@ interface Lane {
   next: number
 }
 
+/** So many entries of a context have this source and tag. */
+export interface EnvelopeCount {
+  readonly source: number
+  readonly tag: number
+  count: number
+}
+
+/** By their contexts and names. */
+type EnvelopeCounts = Map<number, Map<string, EnvelopeCount>>
+
 /** Receives that wait for messages, or messages that wait for receives. */
 export class MatchList<E extends Envelope> extends EntryList<E> {
   readonly #areReceives: boolean
   /** By name: a receive has that of its pattern, and a message those of all patterns that it matches. */
   #index: Map<string, Lane> | undefined = undefined
+  /** Thousands of errors may ask for them, so they are kept from the first one on. They end with the index. */
+  #counts: EnvelopeCounts | undefined = undefined
 
   constructor(areReceives: boolean) {
     super()
@@ -87,6 +99,7 @@ export class MatchList<E extends Envelope> extends EntryList<E> {
 
   override add(entry: E): void {
     if (this.#index !== undefined) this.#file(this.#index, entry, this.tail)
+    if (this.#counts !== undefined) addCount(this.#counts, entry, 1)
     super.add(entry)
   }
 
@@ -108,21 +121,33 @@ export class MatchList<E extends Envelope> extends EntryList<E> {
     return entry
   }
 
+  /** The result is valid until the list changes. */
+  countsOf(context: number): ReadonlyMap<string, EnvelopeCount> {
+    if (this.#counts === undefined) {
+      this.#counts = new Map()
+      for (const entry of this) addCount(this.#counts, entry, 1)
+    }
+    return this.#counts.get(context) ?? new Map()
+  }
+
   /** Takes out all entries of a context. */
   forget(context: number): E[] {
-    const all = [...this]
-    this.restart(all.filter((entry) => entry.context !== context))
-    return all.filter((entry) => entry.context === context)
+    const taken = this.places.filter((entry): entry is E => entry?.context === context)
+    // To remove a few leaves the index as it is.
+    if (taken.length <= SCANNED) for (const entry of taken) this.remove(entry)
+    else this.restart([...this].filter((entry) => entry.context !== context))
+    return taken
   }
 
   protected override restart(entries: E[]): void {
     super.restart(entries)
-    this.#index = undefined
+    this.#index = this.#counts = undefined
   }
 
   protected override removeAt(at: number): void {
+    if (this.#counts !== undefined) addCount(this.#counts, this.places[at] as E, -1)
     super.removeAt(at)
-    if (this.size === 0) this.#index = undefined
+    if (this.size === 0) this.#index = this.#counts = undefined
   }
 
   /** The place of the earliest match, or -1. */
@@ -165,6 +190,16 @@ export class MatchList<E extends Envelope> extends EntryList<E> {
       else lane.places.push(at)
     }
   }
+}
+
+function addCount(counts: EnvelopeCounts, entry: Envelope, step: number): void {
+  const { context, source, tag } = entry
+  const name = nameOf(entry)
+  const ofContext = counts.get(context) ?? new Map<string, EnvelopeCount>()
+  const kind = ofContext.get(name) ?? { source, tag, count: 0 }
+  counts.set(context, ofContext.set(name, kind))
+  kind.count += step
+  if (kind.count === 0) ofContext.delete(name)
 }
 
 function nameOf({ context, source, tag }: Pattern): string {

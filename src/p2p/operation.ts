@@ -4,7 +4,9 @@ import { fileURLToPath } from 'node:url'
 import { MpiError, type MpiErrorCode, type MpiErrorFacts } from '../errors.ts'
 import { NativePromise } from '../globals.ts'
 import { ownFile } from '../package.ts'
-import { ANY_SOURCE, ANY_TAG, type Envelope } from '../wire/types.ts'
+import { counted } from '../text.ts'
+import { ANY_SOURCE, ANY_TAG } from '../wire/types.ts'
+import type { EnvelopeCount } from './matching.ts'
 
 /** The name and the numbering of a communicator. */
 export interface Scope {
@@ -26,6 +28,11 @@ export const CHANGES = -2
 /** A communicator has an even context for its messages. The next context is that of its collectives, whose tags number calls. */
 export function isCollective(context: number): boolean {
   return context % 2 === 1
+}
+
+/** Tells a call of a collective from all others. */
+export function callKey(context: number, call: number): string {
+  return `${context} ${call}`
 }
 
 interface PendingOperation {
@@ -306,21 +313,14 @@ export function describeOperation(waiting: DescribedWait): string {
 }
 
 /** `3 messages from rank 1 with tag 0 are queued`: what of the same communicator nobody has received. */
-export function queuedText(unexpected: Iterable<Envelope>, waiting: { context: number; scope: Scope }): string {
-  // The program does not know the messages of collectives.
-  if (isCollective(waiting.context)) return ''
-  const counts = new Map<string, number>()
-  for (const { context, source, tag } of unexpected) {
-    if (context !== waiting.context) continue
-    const key = `from rank ${waiting.scope.rankOf(source)} with tag ${tag}`
-    counts.set(key, (counts.get(key) ?? 0) + 1)
-  }
-  const kinds = [...counts].map(([key, count]) => `${count} ${count === 1 ? 'message' : 'messages'} ${key}`)
-  if (kinds.length === 0) return ''
-  const shown = kinds.slice(0, 4).join(', ')
-  const more = kinds.length > 4 ? ` and ${kinds.length - 4} other kinds` : ''
-  const single = kinds.length === 1 && kinds[0]?.startsWith('1 ') === true
-  return `${shown}${more} ${single ? 'is' : 'are'} queued`
+export function queuedText(counts: ReadonlyMap<string, EnvelopeCount>, scope: Scope): string {
+  const [first, second, third, fourth] = counts.values()
+  if (first === undefined) return ''
+  const shown = [first, second, third, fourth]
+    .filter((kind) => kind !== undefined)
+    .map(({ source, tag, count }) => `${counted(count, 'message')} from rank ${scope.rankOf(source)} with tag ${tag}`)
+  const more = counts.size > shown.length ? ` and ${counts.size - shown.length} other kinds` : ''
+  return `${shown.join(', ')}${more} ${counts.size === 1 && first.count === 1 ? 'is' : 'are'} queued`
 }
 
 export function departedText({ how, detail }: Departure): string {

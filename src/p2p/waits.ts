@@ -1,4 +1,4 @@
-/** Operations that wait: what may end them early, how many there are, which memory they use, and whether a receive polls first. */
+/** Operations that wait: what may end them early, how many there are, their calls and memory, and whether a receive polls first. */
 import { onAbort } from '../abort.ts'
 import { LONGEST_DELAY, onTimeout } from '../globals.ts'
 import { isTimed } from '../node-internals.ts'
@@ -105,6 +105,41 @@ export class Outstanding {
     this.#polling.over()
     this.#transport.listen(false)
     this.#onOver()
+  }
+}
+
+/**
+ * Finds the waiting operations of a call that has failed. Thousands of calls may fail together, as when a rank dies. So the first one
+ * builds an index, which lasts for this turn of the event loop.
+ */
+export class OperationsByCall<O> {
+  readonly #waiting: () => Iterable<O>
+  readonly #keyOf: (operation: O) => unknown
+  #index: Map<unknown, Set<O>> | undefined = undefined
+
+  constructor(waiting: () => Iterable<O>, keyOf: (operation: O) => unknown) {
+    this.#waiting = waiting
+    this.#keyOf = keyOf
+  }
+
+  /** An operation begins to wait. */
+  add(operation: O): void {
+    if (this.#index !== undefined) this.#file(this.#index, operation)
+  }
+
+  /** Some of them may have ended in this turn. */
+  find(key: unknown): readonly O[] {
+    if (this.#index === undefined) {
+      this.#index = new Map()
+      for (const operation of this.#waiting()) this.#file(this.#index, operation)
+      setImmediate(() => (this.#index = undefined))
+    }
+    return [...(this.#index.get(key) ?? [])]
+  }
+
+  #file(index: Map<unknown, Set<O>>, operation: O): void {
+    const key = this.#keyOf(operation)
+    index.set(key, (index.get(key) ?? new Set<O>()).add(operation))
   }
 }
 

@@ -205,6 +205,20 @@ for (const { name, open } of NETWORKS.filter((network) => !network.name.includes
       expect(await zero?.receive(1)).to.equal('important')
     })
 
+    it('a sendReceiveInto whose send fails gives its target back, while other operations wait', async () => {
+      await onRanks(3, async () => {})
+      const [zero, one] = job?.ranks ?? []
+      const target = Float64Array.of(1, 2)
+      const answer = zero?.receive(1, { tag: 9 })
+      job?.endpoints[0]?.departed(2, { how: 'ended', detail: '' })
+      const failed = await zero?.sendReceiveInto(target, 'lost', 2, 1).catch((error: MpiError) => error.code)
+      expect(failed).to.equal('ERR_RANK_EXITED')
+      const sent = zero?.send(target, 1, { synchronous: true })
+      await one?.send(await one.receive(0), 0, { tag: 9 })
+      await sent
+      expect(await answer).to.deep.equal(target)
+    })
+
     it('split groups by colour, orders by key and then by rank, and leaves out who has no colour', async () => {
       const results = await onRanks(5, async (comm) => {
         const half = await comm.split(comm.rank % 2, -comm.rank)

@@ -191,7 +191,9 @@ describe('a receive whose call has failed', () => {
       const rank = new RankWithPeer(Object.assign(new SilentTransport(), { invite: () => invitation }))
       const received = failure(rank.receive(Buffer.alloc(PART_BYTES)))
       rank.arrive({ kind: Kind.announce, tag: TAG, type: Code.Buffer, bytes: PART_BYTES, id: ID })
-      const failed = failure(rank.endpoint.failCall(new Error('the other half'), () => true))
+      const failed = failure(
+        rank.endpoint.failCall(new Error('the other half'), [...rank.endpoint.peers.get(PEER).transfers]),
+      )
       await turn()
       rank.arrive({ kind: Kind.refuse, id: ID })
       rank.arrive({ kind: Kind.eager, tag: TAG, type: Code.Buffer, bytes: 1 }, Uint8Array.of(7))
