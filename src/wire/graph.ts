@@ -82,9 +82,12 @@ function describeClass(value: object): string {
 function bytesOfThisRealm(view: ArrayBufferView | ArrayBuffer): ArrayBufferView | ArrayBuffer {
   if (!ArrayBuffer.isView(view)) return view instanceof ArrayBuffer ? view : new Uint8Array(view).slice().buffer
   if (!isTypedArray(view)) return new DataView(view.buffer, view.byteOffset, view.byteLength)
-  if (Buffer.isBuffer(view)) return view
+  // An array whose memory was transferred is empty, as in a tree. MessagePack would throw.
+  const isEmpty = view.byteLength === 0
+  if (Buffer.isBuffer(view)) return isEmpty ? Buffer.alloc(0) : view
   const type = classNamed(view[Symbol.toStringTag])
-  return view instanceof type ? view : new type(view.buffer, view.byteOffset, view.length)
+  if (isEmpty) return new type(0)
+  return view.constructor === type ? view : new type(view.buffer, view.byteOffset, view.length)
 }
 
 /** Nested deeper, a value is refused. */
@@ -304,6 +307,10 @@ export function inflate(table: unknown): unknown {
       case NodeKind.set:
         for (let i = 1; i < node.length; i++) (object as Set<unknown>).add(value(node[i]))
         break
+      case NodeKind.regExp:
+        // A program may have put any value there.
+        Reflect.set(object, 'lastIndex', value(node[3]))
+        break
       default: // complete since it was made
     }
   })
@@ -312,7 +319,7 @@ export function inflate(table: unknown): unknown {
 
 /** The object of a node, still empty if it can refer to others. */
 function shell(node: Node): object {
-  const [kind, first, second, third] = node
+  const [kind, first, second] = node
   switch (kind) {
     case NodeKind.array:
       // `Array.from` stores the numbers in their quick form, whatever other arrays hold: see unboxed.ts.
@@ -336,11 +343,8 @@ function shell(node: Node): object {
       return new Date(typeof first === 'number' ? first : NaN)
     case NodeKind.regExp: {
       const source = first instanceof Uint16Array ? textOf(first) : first
-      if (typeof source !== 'string' || typeof second !== 'string' || typeof third !== 'number')
-        throw new Error('no regular expression')
-      const expression = new RegExp(source, second)
-      expression.lastIndex = third
-      return expression
+      if (typeof source !== 'string' || typeof second !== 'string') throw new Error('no regular expression')
+      return new RegExp(source, second)
     }
     case NodeKind.error: {
       const type = ERRORS.find(({ name }) => name === first) ?? Error

@@ -214,6 +214,16 @@ describe('Codec', () => {
       const expression = /b/g
       expression.test('abc')
       expect(arrived(expression).lastIndex).to.equal(2)
+      for (const lastIndex of [null, '1', -0, [1]] as unknown[])
+        expect(arrived(Object.assign(/b/g, { lastIndex })).lastIndex).to.deep.equal(lastIndex)
+    })
+
+    it('the type of an array whose memory was transferred, or that has a property named constructor', () => {
+      const memory = new ArrayBuffer(8)
+      const arrays = [new Int32Array(memory), Buffer.from(memory), Object.assign(Int8Array.of(1), { constructor: 1 })]
+      structuredClone(memory, { transfer: [memory] })
+      for (const beside of [1, new Error('only a graph carries it')])
+        expect(arrived({ arrays, beside }).arrays).to.deep.equal([new Int32Array(0), Buffer.alloc(0), Int8Array.of(1)])
     })
 
     it('cycles of every kind of container', () => {
