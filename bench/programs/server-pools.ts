@@ -2,6 +2,7 @@
  * What a server does with its pool, for `startPool`, piscina and workerpool: `CONTESTANT WORKERS …`. A round is
  *
  *   call      one call with a number
+ *   error     one call whose task throws
  *   waiting   `size` calls at once, each with 1 MB of its own
  *   image     one call with `size` bytes, which it returns
  *   idle      `size` calls that wait for 100 ms, of which each worker runs 20 at once
@@ -25,6 +26,7 @@ const CONCURRENCY = 20
 /** Rounds of at least 10,000 calls: see `warmUp`. */
 const WARM_ROUNDS: Readonly<Record<string, number>> = {
   call: 20_000,
+  error: 10_000,
   waiting: 100,
   idle: 100,
   requests: 30,
@@ -73,10 +75,16 @@ const megabytes = Array.from({ length: 100 }, () => new Uint8Array(1_000_000).fi
 let numbers: readonly number[] | undefined
 let image: Uint8Array | undefined
 
+/** Any other failure would be quick, too. */
+function checkRefusal(error: unknown): void {
+  if ((error as Error).message !== '1 is too large') throw error
+}
+
 async function round(pool: Pool, work: string, size: number): Promise<void> {
   const all = (task: keyof Tasks, value: unknown): Promise<unknown> =>
     Promise.all(Array.from({ length: size }, () => pool.run(task, value)))
   if (work === 'call') await pool.run('increase', 1)
+  if (work === 'error') await pool.run('refuse', 1).catch(checkRefusal)
   if (work === 'waiting') await Promise.all(megabytes.slice(0, size).map((own) => pool.run('lengthOf', own)))
   if (work === 'image') await pool.run('echo', (image ??= new Uint8Array(size).fill(1)))
   if (work === 'idle') await all('wait', 100)

@@ -45,6 +45,7 @@ export function taskWorks(mode: Mode): Work[] {
 /** What a server does, see bench/programs/server-pools.ts. One rank more than workers, because the first one calls. */
 const SERVER_WORKS = [
   { work: 'call', size: 1, title: 'one call with a number' },
+  { work: 'error', size: 1, title: 'one call whose task throws' },
   { work: 'waiting', size: 100, title: '100 calls at once, each with 1 MB of its own' },
   { work: 'image', size: 8 * MIB, title: 'one call with an image, there and back' },
   { work: 'idle', size: 200, title: '200 calls that wait for 100 ms, 20 at once on each worker' },

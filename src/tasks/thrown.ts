@@ -6,7 +6,7 @@
 import { inspect, types } from 'node:util'
 import { readOr } from '../errors.ts'
 import { findClasses } from '../node-internals.ts'
-import { codec, packItem, unpackItem, type Item } from './values.ts'
+import { codec, encodeRecord, packItem, unpackItem, type Item } from './values.ts'
 
 export interface Thrown {
   readonly value: unknown
@@ -64,7 +64,7 @@ export function describeThrown(thrown: unknown, rank: number, place: string): Th
       for (const inner of readOr(false, () => Array.isArray(own)) ? (own as unknown[]) : [own])
         if (isError(inner) && errors.size < MOST_ERRORS) errors.add(inner)
     }
-    details.push({ error: sendable(error, copies) as Error, classes, hidden })
+    details.push({ error: (error === thrown ? value : sendable(error, copies)) as Error, classes, hidden })
   }
   return { value, details, rank, place }
 }
@@ -113,9 +113,9 @@ const DEEPEST = 10
  * @param copies by their originals, which may lead to each other
  */
 function sendable(value: unknown, copies = new Map<unknown, object>(), depth = 0): unknown {
-  if (isCarried(value)) return value
   const before = copies.get(value)
   if (before !== undefined) return before
+  if (isCarried(value)) return value
   if (!(isError(value) || isPlain(value)) || depth > DEEPEST) return textOf(value)
   const copy = isError(value) ? new Error() : Array.isArray(value) ? [] : {}
   copies.set(value, copy)
@@ -141,7 +141,7 @@ function textOf(value: unknown): string {
 
 function isCarried(value: unknown): boolean {
   return readOr(false, () => {
-    codec.copy(value)
+    encodeRecord(value)
     return true
   })
 }
