@@ -62,7 +62,7 @@ export interface LooksOptions {
 
 interface RankSteps {
   begun?: Beginning
-  /** The answer to `ask`. */
+  /** The answer to `ask`, or the later step up to which the rank may go on meanwhile. */
   next?: number | undefined
   /** It stands before this step. */
   here?: number | undefined
@@ -86,8 +86,12 @@ export class Looks {
   #version = 0
   /** The step whose state the latest complete version has. */
   #savedStep = -1
+  /** When the latest part was written, or when a look has found nothing to save. By `performance.now()`. */
+  #savedAt = 0
   /** The ranks go on to this step, or have done so at the last look. */
   #meeting = 0
+  /** Some rank has begun at least so many steps. */
+  #furthest = 0
   /** The job is to end with this code. */
   #code: number | undefined
   #moves = false
@@ -145,6 +149,10 @@ export class Looks {
         return this.#mistake(report.reason)
       case 'begin':
         return this.#begin(rank, report)
+      case 'slow':
+        if (report.step < this.#furthest) return
+        this.#furthest = report.step + 1
+        break
       case 'next':
         own.next = report.step
         break
@@ -154,6 +162,7 @@ export class Looks {
         break
       case 'saved':
         own.saved = report
+        this.#savedAt = Math.max(this.#savedAt, performance.now() - (report.age ?? 0))
         break
       case 'left':
         own.left = report.step
@@ -212,7 +221,7 @@ export class Looks {
       else this.#phase = 'running'
     }
     if (this.#phase === 'asking') {
-      if (ranks.some((rank) => isInside(rank) && rank.next === undefined)) return
+      if (ranks.some((rank) => isInside(rank) && rank.next === undefined)) return this.#catchUp()
       this.#meeting = Math.max(...ranks.map(({ next = 0, left = 0 }) => Math.max(next, left)))
       this.#phase = 'gathering'
       this.#goOn(this.#meeting)
@@ -221,6 +230,16 @@ export class Looks {
     if (ranks.some(isAway)) return this.#part()
     const [{ here } = {}] = ranks
     if (here !== undefined && ranks.every((rank) => rank.here === here)) this.#gathered(here)
+  }
+
+  /** A rank that computes answers only after its step. Those that have answered do that step meanwhile, and not afterwards. */
+  #catchUp(): void {
+    const step = this.#furthest
+    for (const [rank, own] of this.#ranks.entries()) {
+      if (!isInside(own) || (own.next ?? step) >= step) continue
+      own.next = step
+      this.#options.post(rank, { kind: 'until', step })
+    }
   }
 
   /** Some ranks have left the loop by `break` or by an error, or have ended. The others must leave it after the same step. */
@@ -244,6 +263,7 @@ export class Looks {
   /** All ranks stand before the same step. */
   #gathered(step: number): void {
     this.#meeting = step
+    this.#savedAt = performance.now()
     if (step === this.#savedStep) return this.#settle()
     this.#version++
     this.#phase = 'saving'
@@ -309,7 +329,8 @@ export class Looks {
   #run(): void {
     const { every = 0 } = this.#ranks[0]?.begun ?? {}
     this.#phase = 'running'
-    this.#timer = setTimeout(() => this.look(), every * 1000).unref()
+    const delay = Math.max(0, this.#savedAt + every * 1000 - performance.now())
+    this.#timer = setTimeout(() => this.look(), delay).unref()
     if (this.#isWanted || this.#code !== undefined) this.look()
   }
 

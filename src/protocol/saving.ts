@@ -15,6 +15,8 @@ export type SavingReport =
   | { readonly kind: 'hopeless'; readonly ranks?: number | undefined }
   /** `steps` was called, and this rank stands before its first step. */
   | ({ readonly kind: 'begin' } & Beginning)
+  /** This rank begins this step, which is probably slow. So it may not answer `ask` for a long time. */
+  | { readonly kind: 'slow'; readonly step: number }
   /** The answer to `ask`: the step that this rank begins next. It does not begin it before `until` has come. */
   | { readonly kind: 'next'; readonly step: number }
   /** This rank stands before this step, because it may not go on, or has done all steps. */
@@ -58,6 +60,8 @@ export interface Saved {
   readonly isChanged: boolean
   /** Identifies what should be alike on all ranks. */
   readonly common: number
+  /** Milliseconds since the part was written. A rank that computes reports that only after its step. */
+  readonly age?: number
   /** Messages that waited at this rank, which a restart would lose. */
   readonly unreceived?: readonly string[]
 }

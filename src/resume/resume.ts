@@ -102,6 +102,14 @@ function stateName(program: string, words: readonly string[], arrayIndex: string
 
 /** Milliseconds after which `steps` lets the event loop turn. */
 const TURN = 20
+/** Milliseconds from which a step counts as slow. */
+const SLOW_STEP = 250
+/** Milliseconds for zmpirun to answer the report of a signal. The agent of another host may hold that back for a second. */
+const TIME_TO_ASK = 2000
+/** If a save is due, a rank waits for this share of its step's time. zmpirun asks when the slowest rank has ended that step. */
+const SHARE_TO_ASK = 0.25
+/** Milliseconds between two checks whether zmpirun has asked. */
+const ASK_CHECK = 2
 /** Seconds. Timers know no more. */
 const LONGEST_PAUSE = 2_000_000
 /** Seconds after which a rank first reports that it waits for the file system. */
@@ -130,7 +138,13 @@ class ResumedLoop {
   #limit = 0
   #hasBegun = false
   #hasLeft = false
-  #turned = 0
+  #turned = -Infinity
+  /** zmpirun has asked for the next step, and has not let the loop run freely since. */
+  #isAsked = false
+  /** When this rank has reported a signal for which no state is saved yet. */
+  #signalledAt = -Infinity
+  /** When the next save is due. Only the first slow step after a save needs that, because zmpirun knows it afterwards. */
+  #dueAt = Infinity
   /** The errors of operations when the latest step began. */
   #failures = 0
   /** The part that is being written. */
@@ -140,6 +154,7 @@ class ResumedLoop {
   readonly #onSignal = (signal: NodeJS.Signals): void => {
     // The program has its own use for that signal, as with `--heapsnapshot-signal`.
     if (signal === 'SIGUSR2' && process.listenerCount(signal) > 1) return
+    this.#signalledAt = performance.now()
     this.#report({ kind: 'signal', signal: signal as (typeof SIGNALS)[number] })
   }
 
@@ -233,18 +248,35 @@ class ResumedLoop {
   async #next(): Promise<IteratorResult<number, undefined>> {
     if (this.#step >= this.#limit || performance.now() > this.#turned + TURN) {
       if (this.#hasLeft) return OVER
+      const isSlow = performance.now() > this.#turned + SLOW_STEP
       // zmpirun and signals are heard.
-      await nextTurn()
-      this.#turned = performance.now()
+      await (isSlow ? this.#hearAll() : nextTurn())
       while (this.#step >= this.#limit) {
         const step = this.#step
         const order = this.#ask(this.#begin() ?? { kind: 'here', step })
         const next = await this.#session.untilSettled(`all ranks stand before step ${step}`, new Error(), order)
         if (next.kind === 'until' && next.step === undefined && step >= this.#count) return await this.#leave(false)
       }
+      if (isSlow) this.#report({ kind: 'slow', step: this.#step })
+      this.#turned = performance.now()
     }
     this.#failures = failures.count
     return { done: false, value: this.#step++ }
+  }
+
+  /**
+   * Follows a slow step. zmpirun may learn only now that a signal has come, or that the latest state is written. If it will therefore ask,
+   * this waits for the question. Otherwise the save would come a whole step later, and the job might be killed before.
+   */
+  async #hearAll(): Promise<void> {
+    // If a message or a file has woken the step, Node reads nothing before the first turn.
+    await nextTurn()
+    await nextTurn()
+    const now = performance.now()
+    const deadline = now > this.#dueAt ? now + SHARE_TO_ASK * (now - this.#turned) : now
+    this.#dueAt = Infinity
+    const isExpected = (): boolean => performance.now() < Math.max(deadline, this.#signalledAt + TIME_TO_ASK)
+    while (!this.#isAsked && this.#step < this.#limit && isExpected()) await pause(ASK_CHECK)
   }
 
   /** The first report of the loop. */
@@ -283,15 +315,19 @@ class ResumedLoop {
   #obey(order: SavingOrder): void {
     switch (order.kind) {
       case 'ask':
+        this.#isAsked = true
         this.#limit = 0
         return this.#report({ kind: 'next', step: this.#step })
       case 'until':
+        this.#isAsked &&= order.step !== undefined
         this.#limit = Math.min(order.step ?? Infinity, this.#count)
         // If this rank stands before that step, it waits for the others.
         return order.step === this.#step ? undefined : this.#settle[0](order)
       case 'ready':
         return this.#settle[0](order)
       case 'save':
+        this.#signalledAt = -Infinity
+        this.#dueAt = Infinity
         try {
           return this.#save(order.version)
         } catch (error) {
@@ -313,7 +349,10 @@ class ResumedLoop {
       .unreceived()
       .map(({ source, tag, messages }) => `${messages} from rank ${source} with tag ${tag}`)
     const saving = (this.#storage as Storage).save(this.#state as object, version, this.#step)
-    this.#writing = this.#watch(saving).then((saved) => this.#report({ kind: 'saved', ...saved, unreceived }))
+    this.#writing = this.#watch(saving).then((saved) => {
+      this.#dueAt = performance.now() - (saved.age ?? 0) + this.#options.every * 1000
+      this.#report({ kind: 'saved', ...saved, unreceived })
+    })
   }
 
   /** Reports if the file system needs long for this work, and again whenever that time has doubled. */

@@ -116,10 +116,11 @@ export class Storage {
     }
     const head = encodeHead({ ...part, ...content, program, arguments: words, arrayIndex })
     const task = { kind: 'write', directory, part, head, data: this.#memory.reserve(bytes), useless } as const
-    return this.#thread.run(task).then(({ problem, checksum }) => {
+    return this.#thread.run(task).then(({ problem, checksum, writtenAt = Infinity }) => {
       const isChanged = checksum !== this.#checksum
       this.#checksum = checksum
-      return { common, isChanged, problem }
+      const age = Math.max(0, performance.timeOrigin + performance.now() - writtenAt)
+      return { common, isChanged, problem, age }
     })
   }
 

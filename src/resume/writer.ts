@@ -33,6 +33,8 @@ export interface WriterAnswer {
   readonly problem?: string | undefined
   /** Identifies the data. */
   readonly checksum?: number
+  /** When the part was on disk, by `performance.timeOrigin` and `performance.now()`. */
+  readonly writtenAt?: number
   readonly report?: SavingReport
 }
 
@@ -78,7 +80,7 @@ function write({ directory, part, head, data, useless }: WriterTask & { readonly
     throw error
   }
   syncDirectory(directory)
-  return { checksum }
+  return { checksum, writtenAt: performance.timeOrigin + performance.now() }
 }
 
 function writeAll(file: number, bytes: Uint8Array): void {

@@ -86,6 +86,39 @@ describe('a loop that goes on from saved state', () => {
     expect(await zmpirun(['-n', '1', 'listens.mjs'], { cwd })).to.include({ code: 0, stderr: '' })
   })
 
+  describe('with slow steps @more', () => {
+    /** A file wakes each step, which then gives the event loop no turn. */
+    function writeProgram(every: number, body: string): void {
+      const text = `import { stat } from 'node:fs/promises'
+        import { resume } from 'zmpi/resume'
+        const block = (milliseconds) => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, milliseconds)
+        const { state, steps } = await resume(() => ({ count: 0 }), { every: ${every} })
+        for await (const step of steps(3)) {
+          await stat('.')
+          state.count++
+          ${body}
+        }`
+      writeFileSync(join(cwd, 'slow.mjs'), text)
+    }
+
+    for (const [where, words] of [
+      ['on one host', []],
+      ['on two hosts', ['--launcher', 'local', '-H', 'a,b']],
+    ] as const)
+      it(`begins no further step after a signal, ${where}`, async () => {
+        writeProgram(1000, "process.kill(process.pid, 'SIGINT'); block(300)")
+        const { code, stderr } = await run(...words, 'slow.mjs')
+        expect(code).to.equal(130)
+        expect(stderr).to.include('the same command goes on from step 1\n')
+      })
+
+    it('saves after each step that is longer than `every`', async () => {
+      writeProgram(1, 'if (step < 2) block(3000)')
+      expect(await run('slow.mjs')).to.include({ code: 0 })
+      expect(readdirSync(join(cwd, 'slow.mjs.state'))).to.include('4.done')
+    })
+  })
+
   describe('in a job array', () => {
     const text = `import { resume } from 'zmpi/resume'
       const { SGE_TASK_ID: index, STATE: directory } = process.env

@@ -31,6 +31,7 @@ class PlayedRank {
     }
     if (this.#state !== 'going') return
     if (this.step < this.#limit) {
+      if (this.step % 3 === 0) this.#report({ kind: 'slow', step: this.step })
       this.step++
       if (this.step !== breaksAt) return
       this.hasLeft = true
@@ -140,6 +141,18 @@ describe('looks', () => {
       expect(String(play.ranks[0]?.saved)).to.equal(String(play.ranks[1]?.saved))
       expect(play.looks.release(false)?.done).to.equal(undefined)
     }
+  })
+
+  it('let a rank do the slow step that another one has begun, before that one answers', () => {
+    const orders: SavingOrder[] = []
+    const { looks } = new Play(1, [9, 9], 7, { post: (rank, order) => rank === 0 && orders.push(order) })
+    for (const rank of [0, 1])
+      looks.hear(rank, { kind: 'begin', step: 7, count: 9, every: 1e6, version: 1, isSaved: true })
+    looks.hear(0, { kind: 'signal', signal: 'SIGINT' })
+    looks.hear(0, { kind: 'next', step: 7 })
+    expect(orders.at(-1)).to.deep.equal({ kind: 'ask' })
+    looks.hear(1, { kind: 'slow', step: 7 })
+    expect(orders.at(-1)).to.deep.equal({ kind: 'until', step: 8 })
   })
 
   for (const [problem, next] of [
