@@ -16,8 +16,9 @@ const MOST = 100
 
 const WAYS = ['kill rank', 'end rank', 'stop rank', 'SIGINT', 'SIGTERM', 'SIGHUP', 'SIGUSR1', 'kill zmpirun'] as const
 
-function start(cwd: string, ranks: number): Run {
-  const words = ['-n', String(ranks), '--restarts', '2', program('resumed.mjs'), String(STEPS), 'slow', '0.1']
+/** @param pace see resumed.mjs */
+function start(cwd: string, ranks: number, pace: 'slow' | 'blocks' = 'slow'): Run {
+  const words = ['-n', String(ranks), '--restarts', '2', program('resumed.mjs'), String(STEPS), pace, '0.1']
   return new Run(words, { cwd, timeout: PATIENCE })
 }
 
@@ -49,7 +50,7 @@ export async function runInterrupted(seed: number): Promise<string | undefined> 
     const undisturbed = /result .*/.exec((await start(join(cwd), 2).ended).stdout)?.[0]
     for (let starts = 0; starts < MOST; starts++) {
       const ranks = 1 + random.below(3)
-      const run = start(cwd, ranks)
+      const run = start(cwd, ranks, random.pick(['slow', 'blocks'] as const))
       const isLast = random.below(6) === 0
       story.push(`${ranks} ranks: ${isLast ? 'undisturbed' : await interrupt(run, random)}`)
       const { code, stdout, stderr } = await run.ended

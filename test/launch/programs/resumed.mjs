@@ -26,6 +26,9 @@ for await (const step of steps(Number(count))) {
   state.sum = (state.sum * 31 + all + step) % 1_000_003
   state.cells = state.cells.map((cell) => (cell * 7 + all) % 1009)
   if (way === 'slow') await pause(5)
+  // Rank 0 and the others have their long steps at partly the same times.
+  if (way === 'blocks' && (step + Math.min(world.rank, 1)) % 40 < 4)
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 260)
   if (way === 'exits' && step === 5) process.exit(0)
   if (way === 'breaks' && step === 5) break
   if (way === 'one breaks' && step === 5 && world.rank === 1) break
