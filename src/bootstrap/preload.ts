@@ -30,8 +30,8 @@ function markLastWords(): void {
 if (isMainThread && process.env['ZMPI_RANK'] !== undefined) {
   // Without a handler, SIGUSR1 opens the inspector to every user of this machine.
   if (!/--inspect/.test(process.env['NODE_OPTIONS'] ?? '')) process.on('SIGUSR1', () => {})
-  // It asks zmpirun for its table of ranks, and Slurm may send it to every process of a job.
-  if (process.env['SLURM_JOB_ID'] !== undefined) process.on('SIGQUIT', () => {})
+  // It asks zmpirun for its table of ranks, and Slurm and PBS may send it to every process of a job.
+  if ((process.env['SLURM_JOB_ID'] ?? process.env['PBS_JOBID']) !== undefined) process.on('SIGQUIT', () => {})
   if (process.channel === undefined) {
     waitForWrites(process.stdout)
     waitForWrites(process.stderr)

@@ -307,7 +307,7 @@ const KINDS: Readonly<Record<keyof LaunchSettings, SettingKind>> = {
   transport: oneOf('auto', 'zmq', 'shm'),
   interface: TEXT,
   ports: ['a range, as in "40000-40100"', (value) => /^\d{4,5}-\d{4,5}$/.test(String(value))],
-  launcher: oneOf('ssh', 'slurm', 'local', 'qrsh'),
+  launcher: oneOf('ssh', 'slurm', 'local', 'qrsh', 'pbs'),
   logLevel: oneOf('trace', 'debug', 'info', 'warn', 'error', 'fatal', 'silent'),
   sshArguments: TEXT,
   restarts: ['a whole number from 0 on', (value) => Number.isSafeInteger(value) && Number(value) >= 0],

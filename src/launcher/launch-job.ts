@@ -116,6 +116,7 @@ async function runJob(request: LaunchRequest, runs: JobRuns, listen: Listen): Pr
       joinsOutput: output.joinsStreams,
       isBackground: servers !== undefined,
       isServing: servers !== undefined,
+      keepsSession: plan.launcher === 'pbs',
     }
     log.info(
       { ...facts, ...(plan.origin === undefined ? {} : { hosts: plan.origin, launcher: plan.launcher }) },
@@ -213,7 +214,7 @@ const START_LIMIT = 30
 /** Prepares the agents of several hosts. Their modules are loaded only now. */
 async function prepareFleet(
   { options, plan, environment, isEmbedded = false }: LaunchRequest,
-  { job, size, transport, logLevel, joinsOutput, isServing = false, isBackground = false }: Omit<JobFacts, 'network'>,
+  facts: Required<Omit<JobFacts, 'network'>>,
   means: Pick<FleetOptions, 'createLocal' | 'reaper' | 'log' | 'warn'>,
 ): Promise<(events: AgentEvents) => Agent> {
   const { Fleet, LIBRARY } = await import('./remote/fleet.ts')
@@ -232,7 +233,8 @@ async function prepareFleet(
   if (wanted !== undefined && plan.placements.some(({ host }) => host.isLocal)) checkInterface(wanted)
   const starter = createStarter(plan.launcher, plan.network.sshArguments, environment)
   const startLimit = secondsOf('ZMPI_START_TIMEOUT', environment, START_LIMIT)
-  const common = { job, size, transport, logLevel, joinsOutput, isServing }
+  const { job, size, transport, logLevel, joinsOutput, isServing, keepsSession, isBackground } = facts
+  const common = { job, size, transport, logLevel, joinsOutput, isServing, keepsSession }
   const script = { ...common, bindTo, gpusPerRank, interface: wanted, ports, applications, digests }
   const mayBeStopped = isEmbedded || schedulerOf(environment) !== undefined
   return (events) =>

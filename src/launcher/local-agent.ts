@@ -47,6 +47,8 @@ export interface JobFacts extends Pick<
   readonly isBackground?: boolean
   /** The ranks serve a program, and the job may outlive one of them by weeks. So all that a rank has started ends with that rank. */
   readonly isServing?: boolean
+  /** The ranks stay in the agent's session, because the scheduler counts, suspends and signals only the processes of that. */
+  readonly keepsSession?: boolean
   /** How ranks reach those of other hosts. Undefined if there are no other hosts. */
   readonly network: Network | undefined
   /** Stdout and stderr of a rank share a pipe, because the launcher writes both to the same place. */
@@ -98,7 +100,7 @@ export class LocalAgent implements Agent {
 
   start(ranks: readonly RankStart[]): void {
     this.#neighbours = ranks.map(({ placement }) => placement.rank)
-    this.#stays = staysInSession(ranks.length, this.#facts.segment !== '')
+    this.#stays = staysInSession(ranks.length, this.#facts)
     this.#checks = setInterval(() => {
       this.#findStopped()
       this.#killOrder.update([...this.#ranks.values()].map((rank) => rank.process))
@@ -210,8 +212,16 @@ export class LocalAgent implements Agent {
     const options = start.environment['NODE_OPTIONS']
     if (options !== undefined) environment['NODE_OPTIONS'] = withOwnPort(options, index)
     const input = start.hasInput ? 'pipe' : start.inheritsInput === true ? 'own' : 'empty'
-    const { joinsOutput, directory, isBackground } = this.#facts
-    const started = spawnRank({ ...start, environment, input, joinsOutput, directory, stays: this.#stays })
+    const { joinsOutput, directory, isBackground, keepsSession = false } = this.#facts
+    const started = spawnRank({
+      ...start,
+      environment,
+      input,
+      joinsOutput,
+      directory,
+      keepsSession,
+      stays: this.#stays,
+    })
     if (started instanceof Error) {
       process.nextTick(() => this.#events.onUnstartable(rank, started))
       return
@@ -468,11 +478,8 @@ function isProcessStopped(pid: number): boolean {
  * yield its core to another rank. If ranks outnumber cores, they therefore stay in the agent's session, and make their process groups
  * themselves, by koffi in `bootstrap/preload`. Ranks that share no memory do not yield their cores. They sleep instead.
  */
-function staysInSession(ranks: number, sharesMemory: boolean): boolean {
-  return (
-    sharesMemory &&
-    ranks > availableParallelism() &&
-    readText('/proc/sys/kernel/sched_autogroup_enabled') === '1\n' &&
-    typeof loadNative() !== 'string'
-  )
+function staysInSession(ranks: number, { segment, keepsSession = false }: JobFacts): boolean {
+  const mustYield =
+    segment !== '' && ranks > availableParallelism() && readText('/proc/sys/kernel/sched_autogroup_enabled') === '1\n'
+  return (mustYield || keepsSession) && typeof loadNative() !== 'string'
 }

@@ -27,7 +27,10 @@ export interface Mapping {
   readonly warnings: readonly string[]
 }
 
-export type MappingOptions = Pick<LaunchOptions, 'ranksPerHost' | 'mapBy' | 'bindTo' | 'oversubscribe'>
+export interface MappingOptions extends Pick<LaunchOptions, 'ranksPerHost' | 'mapBy' | 'bindTo' | 'oversubscribe'> {
+  /** Follows a message about too few slots. */
+  readonly slotsHint?: string
+}
 
 /** More ranks than slots are allowed if all hosts are local, with a warning, and elsewhere with `oversubscribe`. */
 export function map(
@@ -54,7 +57,7 @@ export function map(
   const warnings = hosts.flatMap((host, index) => {
     const count = counts[index] ?? 0
     if (options.oversubscribe || count <= host.slots) return []
-    return `${count} ranks on ${counted(host.slots, 'slot')} of ${host.name}: they take turns (--oversubscribe says that this is meant)`
+    return `${count} ranks on ${counted(host.slots, 'slot')} of ${host.name}: they take turns (--oversubscribe says that this is meant)${options.slotsHint ?? ''}`
   })
   return { placements, warnings }
 }
@@ -73,7 +76,7 @@ function countPerHost(
   ranks: number,
   hosts: readonly Host[],
   capacities: readonly number[],
-  { mapBy, oversubscribe, ranksPerHost }: MappingOptions,
+  { mapBy, oversubscribe, ranksPerHost, slotsHint = '' }: MappingOptions,
   origin: string | undefined,
 ): number[] {
   const counts = hosts.map(() => 0)
@@ -100,7 +103,7 @@ function countPerHost(
     const share = Math.ceil(ranks / hosts.length)
     const raise = origin === undefined ? `, write how many fit (${hosts[0]?.name}:${share})` : ''
     throw new UsageError(
-      `${excess} ${counted(sum(hosts.map(({ slots }) => slots)), 'slot')}: lower -n${raise}, or allow more ranks than slots by --oversubscribe`,
+      `${excess} ${counted(sum(hosts.map(({ slots }) => slots)), 'slot')}: lower -n${raise}, or allow more ranks than slots by --oversubscribe${slotsHint}`,
     )
   }
   place(

@@ -30,6 +30,8 @@ interface HostChoice extends Pick<Plan, 'launcher' | 'origin'> {
   readonly ownName: string | undefined
 }
 
+const PBS_SLOTS = '; in PBS, mpiprocs gives the slots, as in -l select=2:ncpus=4:mpiprocs=4'
+
 /** @param lost hosts that cannot be used any more @throws {UsageError} for anything that would keep the job from starting */
 export function planJob(
   options: LaunchOptions,
@@ -43,7 +45,8 @@ export function planJob(
   if (lost.size > 0) checkRoom(options, hosts, lost)
   const cannotBind = options.bindTo === 'core' && !hasTaskset(environment)
   const bindTo = cannotBind ? 'none' : options.bindTo
-  const mapping = map(options.applications, hosts, { ...options, bindTo }, origin)
+  const slotsHint = origin !== undefined && schedulerOf(environment) === 'PBS' ? PBS_SLOTS : ''
+  const mapping = map(options.applications, hosts, { ...options, bindTo, slotsHint }, origin)
   const size = mapping.placements.length
   if (options.transport === 'shm' && new Set(mapping.placements.map(({ host }) => host)).size > 1)
     throw new UsageError('--transport shm: the ranks are on several hosts, which share no memory')
@@ -123,7 +126,7 @@ function networkOf(options: LaunchOptions, entries: readonly HostEntry[]): Plan[
   return { interface: network, sshArguments: port === undefined ? options.sshArguments : `-p ${port}` }
 }
 
-/** The user's hosts go before those of a scheduler, and those before this machine. srun and qrsh reach only the hosts of their job. */
+/** The user's hosts go before those of a scheduler, and those before this machine. A scheduler's launcher reaches only the hosts of its job. */
 function chooseHosts(options: LaunchOptions, environment: NodeJS.ProcessEnv): HostChoice {
   const named = readEntries(options, environment)?.map((entry) => ({
     ...entry,
@@ -137,6 +140,10 @@ function chooseHosts(options: LaunchOptions, environment: NodeJS.ProcessEnv): Ho
     throw new UsageError('--launcher slurm: this is no job of Slurm; get one first: salloc -n 4 zmpirun … (or sbatch)')
   if (wanted === 'qrsh' && schedulerOf(environment) !== 'Grid Engine')
     throw new UsageError('--launcher qrsh: this is no parallel job of Grid Engine; submit one: qsub -pe mpi 4 job.sh')
+  if (wanted === 'pbs' && schedulerOf(environment) !== 'PBS')
+    throw new UsageError(
+      '--launcher pbs: this is no job of PBS; submit one: qsub -l select=2:ncpus=4:mpiprocs=4 job.sh',
+    )
   const launcher = wanted ?? (allocation?.launcher === 'slurm' ? 'slurm' : 'ssh')
   const ownName = allocation?.ownName
   if (named === undefined) return { entries: allocation?.hosts, ownName, launcher, origin: allocation?.name }

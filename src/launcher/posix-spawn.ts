@@ -31,6 +31,8 @@ export interface StartOptions {
   readonly cwd?: string
   readonly env: NodeJS.ProcessEnv
   readonly detached?: boolean | undefined
+  /** A detached process gets a process group of its own, but no session. Node cannot do that, and ignores this option. */
+  readonly keepsSession?: boolean
   readonly stdio: (number | 'pipe' | 'ignore' | 'inherit')[]
 }
 
@@ -43,7 +45,7 @@ const WNOHANG = 1
 const PIDFD_OPEN = 434
 /** Flags of posix_spawn: every signal has its default action, and none is blocked. */
 const RESET_SIGNALS = 0x04 | 0x08
-const NEW_SESSION = 0x80
+const [NEW_GROUP, NEW_SESSION] = [0x02, 0x80]
 
 /** Offsets in the memory that the C library reads and writes. */
 const [ATTRIBUTES, ACTIONS, ALL_SIGNALS, NO_SIGNALS, RESULTS, NO_FILE, END] = [0, 512, 640, 768, 896, 904, 920]
@@ -127,9 +129,10 @@ export function posixSpawn(file: string, words: readonly string[], options: Star
   const errors = sources.map((source, target) =>
     source === 'pipe' || Number(source) < stdio.length ? -1 : addStream(libc, source, target),
   )
+  const detachment = options.keepsSession === true ? NEW_GROUP : NEW_SESSION
   errors.push(
     libc.addDirectory(at(ACTIONS), starts[1] as number),
-    libc.setFlags(at(ATTRIBUTES), RESET_SIGNALS | (options.detached === true ? NEW_SESSION : 0)),
+    libc.setFlags(at(ATTRIBUTES), RESET_SIGNALS | (options.detached === true ? detachment : 0)),
   )
   const isStarted =
     errors.every((error) => error === 0) &&

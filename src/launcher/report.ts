@@ -262,6 +262,9 @@ const HOST_REMEDIES: Readonly<Record<string, RegExp>> = {
   "add Slurm's commands to PATH, or start the container by srun, without zmpirun": /(srun|scontrol) is not in PATH/,
   'ask for a parallel environment with control_slaves TRUE (qconf -sp NAME), or leave out --launcher qrsh':
     /execution daemon on host .* didn't accept task/,
+  'add $PBS_EXEC/bin of /etc/pbs.conf to PATH, or leave out --launcher pbs; Torque has no pbs_tmrsh':
+    /pbs_tmrsh is not in PATH/,
+  'set PBS_O_WORKDIR to a directory of your own that all hosts share': /cannot write the job's keys/,
   'correct the name, or write its HostName into ~/.ssh/config': /name is not known here/,
   'correct the user name, or let the host know your key: ssh-copy-id $TARGET': /Permission denied/,
   'if you expect the new key, remove the old one by the command above': /Host key for .* has changed/,
@@ -290,5 +293,7 @@ function afterHost(failure: Partial<HostFailure> = {}): string {
   if (isLost === true) return `see whether ${host} is up and its network works`
   if (reason.includes('it has been silent'))
     return 'if its files are slow, allow more seconds: ZMPI_START_TIMEOUT=120; else see whether its network works'
+  if (login[0] === 'pbs_tmrsh' && reason.startsWith('its agent'))
+    return 'read the line that begins with "zmpi on" in the error output of the job'
   return login.length === 0 ? 'choose other hosts' : `try it by hand: ${login.join(' ')} true`
 }

@@ -33,6 +33,8 @@ interface ProcessStart extends Pick<RankStart, 'command' | 'environment' | 'work
   readonly joinsOutput: boolean
   /** A Node program stays in this session and makes its own process group, see `staysInSession`. */
   readonly stays: boolean
+  /** Any other program stays, too, where `posixSpawn` can start it. */
+  readonly keepsSession: boolean
   readonly directory: string
 }
 
@@ -66,6 +68,7 @@ export function spawnRank(start: ProcessStart): StartedRank | Error {
     const { file, words, options } = spawnCall(start.command, !leads)
     const child = startProcess(file, words, {
       ...options,
+      keepsSession: start.keepsSession,
       cwd: start.workingDirectory,
       env: {
         ...environment,

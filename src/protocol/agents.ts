@@ -23,7 +23,7 @@ export type StreamName = 'stdout' | 'stderr'
 /** Both sides must have the same. */
 export const PROTOCOL = 9
 
-/** The one line that the agent of a host reads on its stdin: where the launcher is, and the keys to connect. */
+/** The one line that the agent of a host reads on its stdin, or from a file: where the launcher is, and the keys to connect. */
 export interface AgentStart {
   readonly protocol: number
   /** Of zmpirun. */
@@ -48,6 +48,7 @@ export interface HostScript extends Pick<RankEnvironment, 'job' | 'size' | 'tran
   /** See JobFacts. */
   readonly joinsOutput: boolean
   readonly isServing: boolean
+  readonly keepsSession: boolean
   /** For the packets of ranks; undefined when all of them are on this host. */
   readonly keys: Protection | undefined
   readonly lease: number

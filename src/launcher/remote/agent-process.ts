@@ -6,9 +6,9 @@
  * signal or an error ends this process. The command that has started this process is not needed any more once there is a connection.
  */
 import { once } from 'node:events'
-import { rmSync } from 'node:fs'
+import { readFileSync, rmSync } from 'node:fs'
 import { hostname } from 'node:os'
-import { createInterface } from 'node:readline'
+import { createInterface, type Interface } from 'node:readline'
 import { promises } from 'node:stream'
 import { readOr } from '../../errors.ts'
 import { version } from '../../package.ts'
@@ -32,8 +32,8 @@ const SHUTDOWN_SIGNALS: readonly string[] = ['SIGTERM', 'SIGHUP']
 /** Milliseconds within which they reach the ranks and their agent, in any order. */
 const SHUTDOWN_TIME = 1000
 
-/** The launcher's name for this host. */
-const [ownName] = process.argv.slice(2)
+/** The launcher's name for this host, and the file that takes the place of stdin, if there is one. */
+const [ownName, inputFile] = process.argv.slice(2)
 /** A scheduler has started this process, and sends it signals that are meant for the job. */
 const isScheduled = process.env['SLURM_STEP_ID'] !== undefined
 let connection: LauncherConnection | undefined
@@ -47,10 +47,28 @@ function die(reason: string): never {
   process.exit(1)
 }
 
-async function serve(): Promise<void> {
-  const lines = createInterface(process.stdin)
+async function firstLine(lines: Interface): Promise<string> {
   const [line] = (await Promise.race([once(lines, 'line'), once(lines, 'close')])) as [string?]
-  if (line === undefined) die('started without a word about where zmpirun is')
+  return line ?? die('started without a word about where zmpirun is')
+}
+
+/** Removes the file, because it has the job's keys. */
+function takeFile(path: string): string {
+  try {
+    return readFileSync(path, 'utf8')
+  } catch (error) {
+    const { code } = error as NodeJS.ErrnoException
+    return die(
+      `cannot read the job's keys from ${path} (${code}): set PBS_O_WORKDIR to a directory that all hosts share`,
+    )
+  } finally {
+    readOr(undefined, () => rmSync(path))
+  }
+}
+
+async function serve(): Promise<void> {
+  const lines = inputFile === undefined ? createInterface(process.stdin) : undefined
+  const line = lines === undefined ? takeFile(inputFile ?? '') : await firstLine(lines)
   const {
     protocol,
     version: theirs,
@@ -64,7 +82,7 @@ async function serve(): Promise<void> {
     die(`this host has zmpi ${version}, zmpirun is of version ${theirs}: install the same version there`)
   if (protocol !== PROTOCOL) die(`has another build of zmpi ${version}: install the same commit there`)
   const abandoned = (): never => die('the connection that started this agent has ended')
-  lines.once('close', abandoned)
+  lines?.once('close', abandoned)
   const patience = setTimeout(
     () => die(`zmpirun does not answer at ${endpoint}: is there a firewall, or another network (--interface)?`),
     PATIENCE,
@@ -85,7 +103,7 @@ async function serve(): Promise<void> {
   for (;;) {
     const { message, bytes } = await launcher.receive()
     clearTimeout(patience)
-    lines.off('close', abandoned)
+    lines?.off('close', abandoned)
     if (message.type === 'goodbye') break
     if (message.type === 'signal') launcher.pause(message.signal === 'SIGSTOP')
     if (message.type === 'prepare') void prepare(launcher, message.script, hostOf(endpoint))

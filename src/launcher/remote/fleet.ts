@@ -20,7 +20,7 @@ import { PROTOCOL, decode, sealSecret, type AgentStart, type HostScript, type Re
 import { addressOn, anyPort, localAddressTowards } from './addresses.ts'
 import { AgentConnections, type Listener } from './connection.ts'
 import { RemoteHost } from './remote-host.ts'
-import { LAST, Start, explainEnd, nameOf, type Failure, type Starter } from './starters.ts'
+import { LAST, Start, explainEnd, nameOf, writeInputFile, type Failure, type Starter } from './starters.ts'
 
 /** Commands under way at once: sshd drops logins when they are many. */
 const AT_ONCE = 16
@@ -192,11 +192,14 @@ export class Fleet implements Agent {
     const { starter, startLimit, log, reaper, lease, mayBeStopped } = this.#options
     const greetings = hosts.map(async (host) => this.#hosts.get(nameOf(host))?.greeted)
     const connected = Promise.all(greetings).then(() => 'connected' as const)
+    let removeInput: (() => void) | undefined
     try {
       // They are on one network.
       const listener = await this.#listen(await this.#addressTowards(hosts[0] as Host))
-      const command = await starter.command(hosts)
+      const inputFile = starter.nameInputFile?.()
+      const command = await starter.command(hosts, inputFile)
       const input: AgentStart = { protocol: PROTOCOL, version, ...listener, keys: this.#keys, lease, mayBeStopped }
+      if (inputFile !== undefined) removeInput = writeInputFile(inputFile, JSON.stringify(input))
       const deadline = performance.now() + startLimit * 1000
       for (let attempt = 1; this.#state === 'starting'; attempt++) {
         log.info({ command, ...listener }, 'starting agents')
@@ -218,6 +221,8 @@ export class Fleet implements Agent {
       const { code, message } = error as NodeJS.ErrnoException
       const reason = code === 'ENOTFOUND' || code === 'EAI_AGAIN' ? 'its name is not known here' : message
       return [{ hosts, reason, words: [] }]
+    } finally {
+      removeInput?.()
     }
   }
 

@@ -1,9 +1,12 @@
 /**
- * How the agents of other hosts are started: by ssh, by Slurm's srun, by Grid Engine's qrsh, or on this machine to try out a job of
- * several hosts. A `Starter` makes the commands, and a `Start` is such a command while it runs.
+ * How the agents of other hosts are started: by ssh, by Slurm's srun, by Grid Engine's qrsh, by PBS's pbs_tmrsh, or on this machine to
+ * try out a job of several hosts. A `Starter` makes the commands, and a `Start` is such a command while it runs.
  */
+import { randomUUID } from 'node:crypto'
+import { closeSync, fstatSync, openSync, rmSync, writeFileSync } from 'node:fs'
 import type { Socket } from 'node:net'
-import { join } from 'node:path'
+import { dirname, join, resolve as resolvePath } from 'node:path'
+import { readOr } from '../../errors.ts'
 import type { HostFailure, ProcessEnd } from '../agent.ts'
 import { schedulerOf } from '../hosts.ts'
 import { splitWords } from '../options.ts'
@@ -24,8 +27,10 @@ export interface Starter {
   readonly otherWay?: string | undefined
   /** Of the command. @default that of this process */
   readonly environment?: NodeJS.ProcessEnv
+  /** Of a command that passes no input on: the path of a new file, from which its agent reads the input instead. */
+  nameInputFile?(): string
   /** The command that starts the agents of these hosts. Each agent gets its host's name, as `nameOf` returns it. */
-  command(hosts: readonly Host[]): readonly string[] | Promise<readonly string[]>
+  command(hosts: readonly Host[], inputFile?: string): readonly string[] | Promise<readonly string[]>
   /** The name or address by which this machine reaches the host. */
   realName(host: Host): string | Promise<string>
   /** The words of a command by which the user can log in to the host in the same way. */
@@ -39,6 +44,12 @@ export interface Starter {
 /** The name that a host has in the messages of its agent, and that its connection has. */
 export function nameOf({ name, user }: SshTarget): string {
   return user === undefined ? name : `${user}@${name}`
+}
+
+/** By scheduler. */
+const WITHOUT_SSH: Readonly<Record<string, string>> = {
+  'Grid Engine': 'let Grid Engine start the ranks: --launcher qrsh',
+  PBS: 'let PBS start the ranks: --launcher pbs',
 }
 
 /** @throws {UsageError} */
@@ -57,8 +68,7 @@ export function createStarter(launcher: Plan['launcher'], sshArguments = '', env
         realName: (host) => ask([...sshWords(ssh, words, host), '-G', '--', host.name], /^hostname (\S+)$/m, host.name),
         login: (host) => [ssh, ...words, nameOf(host)],
         isPassing: ({ code }, lines) => isPassing(code, lines.join('\n')),
-        otherWay:
-          schedulerOf(environment) === 'Grid Engine' ? 'let Grid Engine start the ranks: --launcher qrsh' : undefined,
+        otherWay: WITHOUT_SSH[schedulerOf(environment) ?? ''],
       }
     }
     case 'qrsh':
@@ -67,6 +77,16 @@ export function createStarter(launcher: Plan['launcher'], sshArguments = '', env
         environment,
         command: ([host]) => qrshCommand(environment, (host as Host).name, program),
         realName: ({ name }) => name,
+      }
+    case 'pbs':
+      return {
+        mustEndByItself: true,
+        environment,
+        // The job was submitted there on another host, so all hosts probably share that directory.
+        nameInputFile: () => resolvePath(environment['PBS_O_WORKDIR'] ?? '', `.zmpi-${randomUUID()}`),
+        command: ([host], inputFile) => pbsCommand((host as Host).name, program, inputFile),
+        realName: ({ name }) => name,
+        login: ({ name }) => ['pbs_tmrsh', name],
       }
     case 'slurm': {
       const own = srunEnvironment(environment)
@@ -87,6 +107,26 @@ export function createStarter(launcher: Plan['launcher'], sshArguments = '', env
       }
     }
   }
+}
+
+/** Writes an agent's input, which has the job's keys. The agent removes the file. Returns a function that does so if no agent has. */
+export function writeInputFile(path: string, line: string): () => void {
+  const remove = (): void => readOr(undefined, () => rmSync(path))
+  try {
+    const file = openSync(path, 'wx', 0o600)
+    try {
+      // Some file systems ignore the mode.
+      if ((fstatSync(file).mode & 0o077) !== 0) throw new Error('others could read it')
+      writeFileSync(file, line)
+    } finally {
+      closeSync(file)
+    }
+  } catch (cause) {
+    remove()
+    const { code, message } = cause as NodeJS.ErrnoException
+    throw new Error(`cannot write the job's keys to a file in ${dirname(path)}: ${code ?? message}`, { cause })
+  }
+  return remove
 }
 
 /** Bytes of what a starter, the login shell and agents say that are kept. */
@@ -184,14 +224,15 @@ export function explainEnd(lines: readonly string[], { code, signal }: ProcessEn
 type AgentProgram = Readonly<Record<'node' | 'script', string>>
 
 /** A script for `/bin/sh`. Its errors begin as those of agents do, unlike what login scripts print. `host` is quoted. */
-function agentScript({ node, script }: AgentProgram, host: string): string {
+function agentScript({ node, script }: AgentProgram, host: string, inputFile?: string): string {
   const file = quoteForShell(script)
+  const input = inputFile === undefined ? '' : ` ${quoteForShell(inputFile)}`
   return [
     `host=${host}`,
     `node=${quoteForShell(node)}`,
     `if [ ! -x "$node" ]; then node=$(command -v node) || { echo "zmpi on $host: node not found (PATH=$PATH)" >&2; exit 127; }; fi`,
     `if [ ! -r ${file} ]; then echo "zmpi on $host: this host has no "${file}": install zmpi at the same place on every host" >&2; exit 126; fi`,
-    `exec "$node" ${file} "$host"`,
+    `exec "$node" ${file} "$host"${input}`,
   ].join('; ')
 }
 
@@ -243,6 +284,11 @@ export function isPassing(code: number | undefined, words: string): boolean {
 function qrshCommand({ SGE_BINARY_PATH = '' }: NodeJS.ProcessEnv, host: string, program: AgentProgram): string[] {
   const script = agentScript(program, quoteForShell(host))
   return [join(SGE_BINARY_PATH, 'qrsh'), '-inherit', '-V', host, `exec /bin/sh -c ${quoteForShell(script)}`]
+}
+
+/** A task of this job of PBS. It gets no input, and its output goes to that of the job. No login shell reads the words. */
+function pbsCommand(host: string, program: AgentProgram, inputFile: string | undefined): string[] {
+  return ['pbs_tmrsh', host, '/bin/sh', '-c', agentScript(program, quoteForShell(host), inputFile)]
 }
 
 /** The agents' step, which zmpirun alone ends. `isExternal`: srun knows `--external-launcher`. */

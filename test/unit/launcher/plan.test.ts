@@ -36,6 +36,14 @@ describe('planJob', () => {
     expect(plan('-H localhost:5 a.js', environment).placements).to.have.lengthOf(5)
   })
 
+  it('names mpiprocs if a job of PBS has too few slots', () => {
+    const environment = { PBS_JOBID: '7.head', PBS_NODEFILE: join(directory, 'nodes') }
+    writeFileSync(environment.PBS_NODEFILE, 'box\n')
+    expect(plan('-n 2 a.js', environment).warnings.join()).to.include('mpiprocs gives the slots')
+    writeFileSync(environment.PBS_NODEFILE, 'box\nfar\n')
+    expect(() => plan('-n 4 a.js', environment)).to.throw(UsageError, 'mpiprocs gives the slots')
+  })
+
   it('resolves each program of the line', () => {
     expect(plan('-n 1 a.js : -n 2 b.ts').programs.map(({ kind }) => kind)).to.deep.equal(['javascript', 'typescript'])
   })
@@ -43,6 +51,7 @@ describe('planJob', () => {
   const refusals: [string, RegExp][] = [
     ['-n 2 --stdin 2 a.js', /^--stdin 2: must be a rank from 0 to 1, all or none$/],
     ['--launcher slurm a.js', /^--launcher slurm: this is no job of Slurm; get one first: salloc -n 4 zmpirun/],
+    ['--launcher pbs a.js', /^--launcher pbs: this is no job of PBS; submit one: qsub -l select/],
     ['--launcher qrsh a.js', /^--launcher qrsh: this is no parallel job of Grid Engine; submit one: qsub -pe/],
     [
       '-n 400 a.js',
