@@ -30,6 +30,13 @@ const GRACE_TO_SAVE = 25
 /** Failures after which it helps to see what the other ranks were doing. */
 const TABLED: ReadonlySet<FailureCause['kind']> = new Set(['process', 'broken', 'unsent', 'silence'])
 
+const UNSAVED =
+  'the ranks are killed before they have saved their state, so the same command goes on from an earlier save'
+
+function leavesTimeToSave(failure: FailureCause | undefined): boolean {
+  return failure?.kind === 'interrupted' || failure?.kind === 'timeout'
+}
+
 export class JobFailure {
   readonly observer: Observer
   readonly #options: JobFailureOptions
@@ -44,7 +51,10 @@ export class JobFailure {
   constructor(options: JobFailureOptions) {
     const { records, post, silence } = options
     this.#options = options
-    this.#escalation = new SignalEscalation(options.signal, () => this.killGrace * 1000)
+    this.#escalation = new SignalEscalation(
+      (signal) => this.#signal(signal),
+      () => this.killGrace * 1000,
+    )
     this.observer = new Observer({
       records,
       post,
@@ -80,10 +90,18 @@ export class JobFailure {
     return this.first?.kind === 'moved'
   }
 
-  #signalsAfter({ kind }: FailureCause): readonly NodeJS.Signals[] {
-    if (kind === 'moved') return []
-    const leavesTimeToSave = kind === 'interrupted' || kind === 'timeout'
-    return this.#options.areSaving() && !leavesTimeToSave ? ['SIGKILL'] : ['SIGTERM', 'SIGKILL']
+  #signalsAfter(failure: FailureCause): readonly NodeJS.Signals[] {
+    if (failure.kind === 'moved') return []
+    return this.#options.areSaving() && !leavesTimeToSave(failure) ? ['SIGKILL'] : ['SIGTERM', 'SIGKILL']
+  }
+
+  #signal(signal: NodeJS.Signals): void {
+    const { output, speaker, areSaving } = this.#options
+    if (signal === 'SIGKILL' && leavesTimeToSave(this.first) && areSaving()) {
+      const more = speaker === 'zmpi' ? '' : ', or give the ranks more time (--kill-grace)'
+      output.notice(`${speaker}: warning: ${UNSAVED}; next: make the steps shorter${more}\n`)
+    }
+    this.#options.signal(signal)
   }
 
   #breakDeadlock(lines: readonly string[], signals: readonly NodeJS.Signals[]): void {

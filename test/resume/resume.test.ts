@@ -112,6 +112,13 @@ describe('a loop that goes on from saved state', () => {
         expect(stderr).to.include('the same command goes on from step 1\n')
       })
 
+    it('warns if a step outlasts the grace', async () => {
+      writeProgram(1000, "process.kill(process.ppid, 'SIGTERM'); block(Infinity)")
+      const { code, stderr } = await run('--kill-grace', '0.2', 'slow.mjs')
+      expect(code).to.equal(143)
+      expect(stderr.match(/killed before they have saved their state.*--kill-grace/g)).to.have.length(1)
+    })
+
     it('saves after each step that is longer than `every`', async () => {
       writeProgram(1, 'if (step < 2) block(3000)')
       expect(await run('slow.mjs')).to.include({ code: 0 })
