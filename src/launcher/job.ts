@@ -45,7 +45,9 @@ export interface JobRequest {
 }
 
 /** Returns false for a request that it does not know. */
-type RequestHandler = (rank: number, content: unknown, reply: (answer: unknown) => void) => boolean
+type RequestHandler = (rank: number, content: unknown, reply: Answer) => boolean
+/** @param isUrgent it leaves at once, not with the other messages of this turn of the event loop */
+type Answer = (answer: unknown, isUrgent?: boolean) => void
 
 export interface JobResult {
   readonly exitCode: number
@@ -262,14 +264,16 @@ export class Job {
   }
 
   #post(rank: number, message: AgentMessage): void {
-    if (this.#messages.size === 0)
-      setImmediate(() => {
-        for (const [to, messages] of this.#messages) this.#agent.tell(to, messages)
-        this.#messages.clear()
-      })
+    if (this.#messages.size === 0) setImmediate(() => this.#flush())
     const waiting = this.#messages.get(rank)
     if (waiting === undefined) this.#messages.set(rank, [message])
     else waiting.push(message)
+  }
+
+  #flush(): void {
+    const all = [...this.#messages]
+    this.#messages.clear()
+    for (const [rank, messages] of all) this.#agent.tell(rank, messages)
   }
 
   #onStart(rank: number, pid: number, { stdin, stdout, stderr }: RankStreams): void {
@@ -314,7 +318,10 @@ export class Job {
         return this.#failure.declare({ kind: 'abort', rank, code: message.code, reason: message.reason })
       case 'request': {
         const { number, content } = message
-        const reply = (answer: unknown): void => this.#post(rank, { type: 'answer', number, content: answer })
+        const reply: Answer = (answer, isUrgent) => {
+          this.#post(rank, { type: 'answer', number, content: answer })
+          if (isUrgent === true) this.#flush()
+        }
         if (this.#request.onRequest?.(rank, content, reply) !== true)
           this.#keeper.handle(rank, content as StateRequest, reply)
         return

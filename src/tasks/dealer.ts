@@ -17,7 +17,8 @@ import type { CallQueue } from './call-queue.ts'
 import { Paces } from './paces.ts'
 import { Takers } from './takers.ts'
 import { nameValue, reviveThrown } from './thrown.ts'
-import { WorkerState, type Death, type Readiness, type Reply, type Source, type Work, type Worker } from './work.ts'
+import { afterReplies, WorkerState } from './work.ts'
+import type { Death, Readiness, Reply, Source, Work, Worker } from './work.ts'
 
 /** For each place, the queue holds so many calls of a task, and as many more as a worker does in so many milliseconds. */
 const [QUEUED, QUEUE_TIME] = [2, 1]
@@ -401,8 +402,7 @@ export class Dealer {
       const text = `an item of ${task}.map timed out after ${timeout} ms on ${worker?.name}`
       this.#fail(work, new MpiError('ERR_TIMEOUT', text, { operation: task }))
     }
-    // Results are sent every 10 ms. If this process was busy, they may have arrived meanwhile.
-    work.timer = setTimeout(() => setImmediate(check), Math.min(timeout + 10, LONGEST_DELAY))
+    work.timer = setTimeout(() => afterReplies(check), Math.min(timeout, LONGEST_DELAY))
   }
 
   #fail(work: Work, error: unknown): void {

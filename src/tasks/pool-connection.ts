@@ -190,7 +190,7 @@ export class PoolConnection {
   sendRecord(kind: number, id: number, number: number, record: Encoded): void {
     const { type, length, pieces } = record
     const words = this.#words
-    const isForFile = length >= LARGE && kind <= Topic.last && words !== undefined
+    const isForFile = length >= LARGE && kind <= Topic.reply && words !== undefined
     const room = isForFile ? this.#file?.store(record) : undefined
     if (kind <= Topic.items && words !== undefined) Atomics.store(words, SENT, markOf(id))
     const size = room === undefined ? length - RECORD_HEAD : 0

@@ -186,9 +186,10 @@ export class RankProcess implements Worker {
     answer(takeFirst(this.#unsent, SLICE))
   }
 
-  exchange({ reply, offset }: Exchange, answer: (bytes: Enclosure) => void): void {
+  exchange({ reply, offset }: Exchange, answer: (bytes: Enclosure, isUrgent?: boolean) => void): void {
     if (reply.pieces === undefined) {
-      this.#answer = (pieces) => answer({ pieces, file: reply.file })
+      // The program may compute for the rest of this turn of the event loop.
+      this.#answer = (pieces) => answer({ pieces, file: reply.file }, true)
       return this.#flush()
     }
     answer({})

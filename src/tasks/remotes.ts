@@ -9,7 +9,7 @@ import type { Dealer } from './dealer.ts'
 import { refuseNested } from './server.ts'
 import { nameValue } from './thrown.ts'
 import { copyLast, copyOfFew, packItem, sizeOf } from './values.ts'
-import { Work, type Source } from './work.ts'
+import { afterReplies, Work, type Source } from './work.ts'
 
 export interface PoolOptions {
   /** How often a call or an item may run again when its rank has died. @default 0, and for calls and maps what their pool has */
@@ -182,7 +182,7 @@ class CallSource implements Source {
       if (call.isOver) return
       call.isLimited = signal !== undefined || timeout !== undefined
       if (timeout !== undefined)
-        forgetTimeout = onTimeout(timeout, () => end('ERR_TIMEOUT', `timed out after ${timeout} ms`))
+        forgetTimeout = limitCall(call, timeout, () => end('ERR_TIMEOUT', `timed out after ${timeout} ms`))
       if (signal !== undefined) forgetSignal = onAbort(signal, abort)
       const copies = copyArguments ?? this.#defaults.copyArguments
       call.isUncopied = copies === false
@@ -444,6 +444,19 @@ class MapItems implements Source {
         .catch(() => {})
     this.#wake()
   }
+}
+
+/** A timer that is so many milliseconds late shows that this process was busy. */
+const LATE = 10
+
+/** Like `onTimeout`. But if this process was busy, it first reads the replies that have come meanwhile. */
+function limitCall(call: Work, timeout: number, timeOut: () => void): () => void {
+  const deadline = performance.now() + timeout
+  return onTimeout(timeout, () => {
+    const mayBeDone = (call.wasQueued || call.worker !== undefined) && performance.now() > deadline + LATE
+    if (mayBeDone) afterReplies(() => call.left > 0 && timeOut())
+    else timeOut()
+  })
 }
 
 async function inOrder(items: MapItems): Promise<unknown[]> {

@@ -1,13 +1,10 @@
 /** Runs pieces of work in the process that has the tasks, and answers for them. */
 import { AsyncResource } from 'node:async_hooks'
-import type { Piece, Reply } from './work.ts'
+import { REPLY_TIME, type Piece, type Reply } from './work.ts'
 import { describeThrown, nameValue } from './thrown.ts'
 import { copyLast } from './values.ts'
 
 export type Tasks = Record<string, (...values: never[]) => unknown>
-
-/** Milliseconds after which the results of a map are sent, though its piece is not done. */
-const REPLY_TIME = 10
 
 /** True while a task runs in this process that has not awaited anything yet. */
 let isRunning = false

@@ -274,3 +274,14 @@ export class Work {
     return part
   }
 }
+
+/** Milliseconds after which the results of a map are sent, though its piece is not done. */
+export const REPLY_TIME = 10
+
+/**
+ * Calls `check` when the replies for all tasks that have ended by now were probably read. They may have arrived while this process was
+ * busy, and those of other hosts take several turns of the event loop.
+ */
+export function afterReplies(check: () => void): void {
+  setTimeout(() => setImmediate(check), REPLY_TIME)
+}

@@ -48,6 +48,11 @@ onUncaught(rank, tellCause)
 const native = loadNative()
 /** Milliseconds for which this rank polls for its next call, if calls follow each other closely. */
 const POLL_TIME = 0.2
+/**
+ * Milliseconds. After a longer task, a rank on another host asks for more work before it replies. The pool can then send that before its
+ * program computes with the result. The reply to a quicker task goes first, because the request would delay it.
+ */
+const QUICK_TASK = 5
 
 /** Tasks that have begun. */
 let begun = 0
@@ -160,6 +165,8 @@ function takeCalls(permits: number): void {
 
 /** Whether the other items of a piece are needed. */
 async function isNeeded(id: number): Promise<boolean> {
+  // The rest of a long reply would wait while the next item computes, and the pool would take its item for a slow one.
+  if (isNear && socket.writableLength > 0) await new Promise((resolve) => socket.write('', resolve))
   // After the second one, all that had arrived was read.
   await nextTurn()
   await nextTurn()
@@ -295,28 +302,34 @@ function overSocket(): Stream {
 function overControl(): Stream {
   let isOpen = false
   let isPolling = false
+  /** While this rank does what it has received: until when that counts as quick. */
+  let quickUntil = 0
   let sent = 0
   /** @param bytes without them, the answer has some */
-  const ask = async (bytes?: Buffer): Promise<void> => {
+  const ask = async (bytes?: Buffer): Promise<readonly Buffer[]> => {
     const made = bytes === undefined || bytes.length >= LARGE ? createFile() : undefined
     const reply = { pieces: bytes && [bytes], file: made?.offer }
     const answer = session.ask({ kind: 'exchange', reply, offset: sent } satisfies Exchange)
     sent += bytes?.length ?? 0
     const { pieces = [] } = (await answer) as Enclosure
     closeFile(made?.file)
-    for (const piece of pieces as readonly Buffer[]) connection.receive(piece)
+    return pieces as readonly Buffer[]
   }
   const poll = async (): Promise<void> => {
-    if (isPolling) return
-    isPolling = true
-    while (isOpen) await ask()
-    isPolling = false
+    while (isOpen && !isPolling) {
+      isPolling = true
+      const pieces = await ask()
+      isPolling = false
+      quickUntil = performance.now() + QUICK_TASK
+      for (const piece of pieces) connection.receive(piece)
+      quickUntil = 0
+    }
   }
   return {
     write: (bytes, length) => void ask(bytes.subarray(0, length)),
     listen(isNowOpen) {
       isOpen = isNowOpen
-      void poll()
+      if (performance.now() > quickUntil) void poll()
     },
   }
 }

@@ -149,10 +149,14 @@ describe('a pool that a program starts', function () {
     ['none', 'that share none', { NODE_OPTIONS: `--require=${JSON.stringify(launched('other-system.cjs'))}` }],
     ['hosts', 'on other hosts', {}],
   ] as const)
-    it(`gives the lock of a dead rank to the next one, with ranks ${where} @more`, async () => {
-      const { ended, stdout, stderr } = start(how, 'dies-with-lock.js', variables)
-      expect([await ended, await stdout], (await stderr).slice(-2000)).to.deep.equal([0, 'done\n'])
-    })
+    for (const [rule, file] of [
+      ['gives the lock of a dead rank to the next one', 'dies-with-lock.js'],
+      ['goes on while a task or the program computes', 'both-compute.js'],
+    ])
+      it(`${rule}, with ranks ${where} @more`, async () => {
+        const { ended, stdout, stderr } = start(how, file, variables)
+        expect([await ended, await stdout], (await stderr).slice(-2000)).to.deep.equal([0, 'done\n'])
+      })
 
   const shutOut = () => ({
     SHUT_OUT: join(directory, 'marker'),

@@ -168,7 +168,8 @@ describe('the calls and maps of a pool', () => {
     it('end a map whose first item takes too long', async () => {
       void new FakeWorker(dealer, 'rank 0')
       const map = task.map([1], { timeout: 100 }).catch(codeOf)
-      await pass(110)
+      await pass(100)
+      await pass(10)
       expect(await outcomeOf(map)).to.equal('ERR_TIMEOUT')
     })
 
