@@ -185,7 +185,7 @@ export function readJobOptions(
     timeout: given.seconds('timeout') || undefined,
     restarts: given.integer('restarts', 0, MAXIMUM_RANKS) ?? 0,
     strict: given.flag('strict'),
-    killGrace: given.seconds('kill-grace'),
+    killGrace: given.seconds('kill-grace') ?? defaults.killGrace,
     transport: given.choice('transport', TRANSPORTS) ?? defaults.transport,
     interface: given.text('interface', /^[A-Za-z0-9][A-Za-z0-9._:/-]*$/, 'a name as eth0 or a subnet as 10.0.0.0/8'),
     ports: readPorts('--ports', given.text('ports')) ?? defaults.ports,
@@ -205,12 +205,15 @@ export function readJobOptions(
 const TRANSPORTS = ['auto', 'zmq', 'shm'] as const
 
 /** Variables that are read where their option is not given. An empty one counts as not set. */
-export function readDefaults(environment: NodeJS.ProcessEnv): Pick<LaunchOptions, 'transport' | 'lease' | 'ports'> {
+export function readDefaults(
+  environment: NodeJS.ProcessEnv,
+): Pick<LaunchOptions, 'transport' | 'lease' | 'ports' | 'killGrace'> {
   const wanted = environment['ZMPI_TRANSPORT'] || 'auto'
   const transport = TRANSPORTS.find((name) => name === wanted)
   if (transport === undefined) throw illegalVariable('ZMPI_TRANSPORT', wanted, 'auto, zmq or shm')
   const lease = secondsOf('ZMPI_LEASE', environment, 5, 2_147_483)
-  return { transport, lease, ports: readPorts('ZMPI_PORTS', environment['ZMPI_PORTS']) }
+  const killGrace = environment['ZMPI_KILL_GRACE'] ? secondsOf('ZMPI_KILL_GRACE', environment, 0) : undefined
+  return { transport, lease, killGrace, ports: readPorts('ZMPI_PORTS', environment['ZMPI_PORTS']) }
 }
 
 /** Reads a variable that has seconds, from 0.5 on. */

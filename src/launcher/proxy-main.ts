@@ -192,7 +192,7 @@ function lost(place: RankPlace, how: string): void {
 
 async function serve(engine: Engine): Promise<void> {
   const patience = secondsOf('ZMPI_START_TIMEOUT', environment, engine.patience)
-  const { transport, lease } = readDefaults(environment)
+  const { transport, lease, killGrace } = readDefaults(environment)
   if (wanted !== undefined) addressOn(wanted)
   const [place, rendezvous] = await createRendezvous(engine, wanted)
   if (engine.place === undefined) rank.tell({ type: 'place', ...place })
@@ -201,7 +201,8 @@ async function serve(engine: Engine): Promise<void> {
   log.debug({ place, meeting: engine.meeting.kind, uptime: process.uptime() }, 'proxy has begun')
   let running: Promise<number> | undefined
   if (place.rank === 0) {
-    coordinator = new Coordinator({ ...engine, size: place.size, rendezvous, patience, lease, transport, logLevel })
+    const settings = { patience, lease, killGrace, transport, logLevel }
+    coordinator = new Coordinator({ ...engine, ...settings, size: place.size, rendezvous })
     await coordinator.open()
     running = coordinator.run()
   }

@@ -98,8 +98,8 @@ export class JobFailure {
   #signal(signal: NodeJS.Signals): void {
     const { output, speaker, areSaving } = this.#options
     if (signal === 'SIGKILL' && leavesTimeToSave(this.first) && areSaving()) {
-      const more = speaker === 'zmpi' ? '' : ', or give the ranks more time (--kill-grace)'
-      output.notice(`${speaker}: warning: ${UNSAVED}; next: make the steps shorter${more}\n`)
+      const option = speaker === 'zmpi' ? 'ZMPI_KILL_GRACE' : '--kill-grace'
+      output.notice(`${speaker}: warning: ${UNSAVED}; next: make the steps shorter, or allow more time (${option})\n`)
     }
     this.#options.signal(signal)
   }

@@ -83,6 +83,17 @@ describe('ranks that know each other by variables @more', function () {
     expect(ended).to.deep.equal(Array.from({ length: 3 }, () => ({ code: 0, stdout: '3 go on\n', stderr: '' })))
   })
 
+  it('have the time of ZMPI_KILL_GRACE to save their state', async () => {
+    const directory = mkdtempSync(join(tmpdir(), 'zt-'))
+    const job = { ...SECRET, ZMPI_KILL_GRACE: '0.5' }
+    const [first] = await asRanks(3, [program('endless-step.mjs'), directory], (rank) => ({
+      ...torchrun(rank),
+      ...job,
+    }))
+    rmSync(directory, { recursive: true })
+    expect(first?.stderr).to.include('the ranks have 0.5 s to end').and.include('allow more time (ZMPI_KILL_GRACE)')
+  })
+
   it('all end when one is killed', async () => {
     const ended = await asRanks(3, [program('fail.mjs'), 'kill', '0'], (rank) => ({ ...torchrun(rank), ...SECRET }))
     expect(ended.every(({ code }) => code !== 0)).to.equal(true)

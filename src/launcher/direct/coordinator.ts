@@ -38,6 +38,7 @@ interface CoordinatorOptions
   /** Seconds in which all ranks must have come. */
   readonly patience: number
   readonly lease: number
+  readonly killGrace?: number | undefined
 }
 
 export class Coordinator {
@@ -131,13 +132,13 @@ export class Coordinator {
   }
 
   async #runJob(): Promise<number> {
-    const { size, lease, transport, logLevel } = this.#options
+    const { size, lease, killGrace, transport, logLevel } = this.#options
     const placements = this.#registration.placements()
     const sharing = await this.#sharing.share(transport === 'zmq' ? [] : placements)
     const facts = { job: this.#job, transport, logLevel, isInsecure: this.#isInsecure, lease, sharing }
     const output = new Output({ stdout: process.stderr, stderr: process.stderr, shared: true }, { size }, () => {})
     const log = createLogger(logLevel, 'zmpi', (line) => output.notice(line))
-    const options = { timeout: undefined, killGrace: undefined, strict: false, lease }
+    const options = { timeout: undefined, killGrace, strict: false, lease }
     const ranks = placements.map(startOf)
     const entries = entriesOf(placements, facts)
     const request = { options, ranks, output, input: undefined, log, speaker: 'zmpi' } as const
