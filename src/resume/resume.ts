@@ -272,6 +272,8 @@ class ResumedLoop {
     // If a message or a file has woken the step, Node reads nothing before the first turn.
     await nextTurn()
     await nextTurn()
+    // Without zmpirun, the timer for the next save has run only now.
+    if (!this.#session.isMember) await nextTurn()
     const now = performance.now()
     const deadline = now > this.#dueAt ? now + SHARE_TO_ASK * (now - this.#turned) : now
     this.#dueAt = Infinity

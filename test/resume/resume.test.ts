@@ -1,5 +1,14 @@
 import { spawnSync } from 'node:child_process'
-import { existsSync, mkdirSync, mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
+import {
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  readdirSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
@@ -117,6 +126,15 @@ describe('a loop that goes on from saved state', () => {
       const { code, stderr } = await run('--kill-grace', '0.2', 'slow.mjs')
       expect(code).to.equal(143)
       expect(stderr.match(/killed before they have saved their state.*--kill-grace/g)).to.have.length(1)
+    })
+
+    it('saves after the step in which `every` has passed, without zmpirun', () => {
+      writeProgram(1.5, 'if (step < 2) block(step === 0 ? 300 : 1500)')
+      mkdirSync(join(cwd, 'node_modules'))
+      symlinkSync(new URL('../../..', import.meta.url), join(cwd, 'node_modules/zmpi'))
+      expect(spawnSync(process.execPath, ['slow.mjs'], { cwd }).status).to.equal(0)
+      // Version 1 is the first state, and the last version follows the last step.
+      expect(readdirSync(join(cwd, 'slow.mjs.state')).join()).to.match(/\b[34]\.done/)
     })
 
     it('saves after each step that is longer than `every`', async () => {
