@@ -77,6 +77,23 @@ describe('zmpirun in a job of PBS @more', () => {
     expect(stderr).to.include('gone: ENOENT').and.include('next: set PBS_O_WORKDIR to a')
   })
 
+  it('refuses a file system that would let others read the keys', async () => {
+    const ignoresModes = `const fs = require('node:fs')
+      const { openSync } = fs
+      fs.openSync = (path, ...more) => {
+        const file = openSync(path, ...more)
+        if (String(path).startsWith(process.env.PBS_O_WORKDIR)) fs.fchmodSync(file, 0o644)
+        return file
+      }
+      require('node:module').syncBuiltinESMExports()`
+    writeFileSync(join(cwd, 'modes.cjs'), ignoresModes)
+    const NODE_OPTIONS = `--require=${JSON.stringify(join(cwd, 'modes.cjs'))}`
+    const { code, stderr } = await run(['--launcher', 'pbs', 'true'], { NODE_OPTIONS })
+    expect(code).to.equal(69)
+    expect(stderr).to.include('others could read it')
+    expect(readdirSync(home)).to.deep.equal([])
+  })
+
   it('names --launcher pbs if a host refuses ssh', async () => {
     writeFileSync(join(cwd, 'ssh'), '#!/bin/sh\necho "Permission denied (publickey)."; exit 255', { mode: 0o755 })
     expect((await run(['true'])).stderr).to.include('next: let PBS start the ranks: --launcher pbs')
