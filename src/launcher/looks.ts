@@ -147,6 +147,8 @@ export class Looks {
         return this.look()
       case 'lost':
         return this.#mistake(report.reason)
+      case 'unsaved':
+        return this.#endUnsaved()
       case 'begin':
         return this.#begin(rank, report)
       case 'slow':
@@ -190,8 +192,9 @@ export class Looks {
   stop(code: number): void {
     if (this.#code !== undefined) return
     this.#code = code
-    if (this.#phase !== 'over' && this.#ranks.every(isInside)) this.look()
-    else this.#end(code)
+    if (this.#phase === 'over' || !this.#ranks.every(isInside)) return this.#end(code)
+    this.#post({ kind: 'stopping' })
+    this.look()
   }
 
   ended(rank: number): void {
@@ -344,6 +347,15 @@ export class Looks {
     this.#phase = 'over'
     clearTimeout(this.#timer)
     this.#post({ kind: 'end', code })
+  }
+
+  /** A rank cannot tell `break` from an error, so its state may be that of half a step. */
+  #endUnsaved(): void {
+    this.#sayOnce(
+      'unsaved',
+      'the loop was left by break or by an error before the state was saved, so the same command goes on from an earlier save',
+    )
+    this.#end(this.#code as number)
   }
 
   #mistake(reason: string): void {

@@ -24,6 +24,8 @@ export type SavingReport =
   | ({ readonly kind: 'saved' } & Saved)
   /** The program has left the loop. `step`: as many steps have begun. */
   | { readonly kind: 'left'; readonly step: number; readonly hasFailed: boolean }
+  /** The program leaves the loop within a step, although `stopping` has come. Answered by `end`. */
+  | { readonly kind: 'unsaved' }
   /** The program goes on behind the loop, so it has not left it by an error that ends this rank. */
   | { readonly kind: 'behind' }
   /** A signal has come to this rank. */
@@ -72,6 +74,8 @@ export type SavingOrder =
   | ({ readonly kind: 'claim'; readonly latest: number | undefined } & StateOwner)
   /** The directory is this job's, or `problem` says why not. `latest`: the version that this job has completed last. */
   | { readonly kind: 'ready'; readonly latest: number | undefined; readonly problem: string | undefined }
+  /** The job ends after its next save, so the code behind the loop must not run. */
+  | { readonly kind: 'stopping' }
   /** Which step do you begin next? */
   | { readonly kind: 'ask' }
   /** Go on up to this step, and stand before it. Without a step, go on, and leave the loop if all steps are done. */

@@ -138,6 +138,8 @@ class ResumedLoop {
   #turned = -Infinity
   /** zmpirun has asked for the next step, and has not let the loop run freely since. */
   #isAsked = false
+  /** The job ends after its next save. */
+  #isStopping = false
   /** When this rank has reported a signal for which no state is saved yet. */
   #signalledAt = -Infinity
   /** When the next save is due. Only the first slow step after a save needs that, because zmpirun knows it afterwards. */
@@ -237,7 +239,7 @@ class ResumedLoop {
           isWaiting = false
         }
       },
-      return: () => this.#leave(failures.count > this.#failures),
+      return: () => (failures.count > this.#failures ? this.#leave(true) : this.#break()),
     }
     return iterator
   }
@@ -266,9 +268,7 @@ class ResumedLoop {
    * this waits for the question. Otherwise the save would come a whole step later, and the job might be killed before.
    */
   async #hearAll(): Promise<void> {
-    // If a message or a file has woken the step, Node reads nothing before the first turn.
-    await nextTurn()
-    await nextTurn()
+    await readEvents()
     // Without zmpirun, the timer for the next save has run only now.
     if (!this.#session.isMember) await nextTurn()
     const now = performance.now()
@@ -288,6 +288,16 @@ class ResumedLoop {
     const every = Math.min(this.#options.every, LONGEST_PAUSE)
     const count = this.#count === Infinity ? undefined : this.#count
     return { kind: 'begin', step: this.#step, count, every, version: this.#version, isSaved: this.#isSaved }
+  }
+
+  /** The program leaves the loop within a step. If a signal has come in that step, this rank ends instead. */
+  async #break(): Promise<IteratorResult<number, undefined>> {
+    if (this.#hasLeft) return OVER
+    await readEvents()
+    while (!this.#isStopping && performance.now() < this.#signalledAt + TIME_TO_ASK) await pause(ASK_CHECK)
+    if (!this.#isStopping) return this.#leave(false)
+    this.#report({ kind: 'unsaved' })
+    return this.#session.during(new Promise<never>(() => {}))
   }
 
   /** The loop is over, or the program has left it. */
@@ -313,6 +323,9 @@ class ResumedLoop {
 
   #obey(order: SavingOrder): void {
     switch (order.kind) {
+      case 'stopping':
+        this.#isStopping = true
+        return
       case 'ask':
         this.#isAsked = true
         this.#limit = 0
@@ -369,6 +382,12 @@ class ResumedLoop {
     }, 1000).unref()
     return work.finally(() => clearInterval(timer))
   }
+}
+
+/** Lets Node read signals and messages. If a message or a file has woken the step, it reads nothing before the first turn. */
+async function readEvents(): Promise<void> {
+  await nextTurn()
+  await nextTurn()
 }
 
 /** Does what zmpirun and its agent do, for a process without them. Returns how this rank reports. */

@@ -95,6 +95,43 @@ describe('a loop that goes on from saved state', () => {
     expect(await zmpirun(['-n', '1', 'listens.mjs'], { cwd })).to.include({ code: 0, stderr: '' })
   })
 
+  describe('with a signal in a step that ends by break @more', () => {
+    const text = `import { resume } from 'zmpi/resume'
+      import { world } from 'zmpi'
+      const { state, steps } = await resume(() => ({ count: 0 }))
+      for await (const step of steps(Infinity)) {
+        if (++state.count < 3) continue
+        await world.barrier()
+        if (process.env.SIGNAL) process.kill(process.pid, process.env.SIGNAL)
+        break
+      }
+      console.log('result', state.count)`
+    beforeEach(() => writeFileSync(join(cwd, 'breaks.mjs'), text))
+
+    for (const [where, words] of [
+      ['on one host', []],
+      ['on two hosts', ['--launcher', 'local', '-H', 'a,b']],
+    ] as const)
+      it(`runs the code behind the loop only in the next job, ${where}`, async () => {
+        const first = await run(...words, '-x', 'SIGNAL=SIGTERM', 'breaks.mjs')
+        expect(first).to.include({ code: 143, stdout: '' })
+        expect(first.stderr.match(/left by break .* goes on from an earlier save/g)).to.have.length(1)
+        expect(resultOf(await run(...words, 'breaks.mjs'))).to.equal('result 3')
+      })
+
+    it('ends with the status of the signal, without zmpirun', () => {
+      mkdirSync(join(cwd, 'node_modules'))
+      symlinkSync(new URL('../../..', import.meta.url), join(cwd, 'node_modules/zmpi'))
+      const options = { cwd, env: { ...process.env, SIGNAL: 'SIGINT' }, encoding: 'utf8' } as const
+      expect(spawnSync(process.execPath, ['breaks.mjs'], options)).to.include({ status: 130, stdout: '' })
+    })
+
+    it('goes on behind the loop after SIGUSR1', async () => {
+      const result = await run('-x', 'SIGNAL=SIGUSR1', 'breaks.mjs')
+      expect([result.code, resultOf(result)]).to.deep.equal([0, 'result 3'])
+    })
+  })
+
   describe('with slow steps @more', () => {
     /** A file wakes each step, which then gives the event loop no turn. */
     function writeProgram(every: number, body: string): void {
