@@ -1,15 +1,28 @@
 #!/usr/bin/env node
 
 // An import of `node:fs` would load more. Node has this function since 20.16.
-if (process.getBuiltinModule === undefined) {
-  process.stderr.write(`zmpirun: Node ${process.version} is too old: install 20.19, 22.12 or later\n`)
-  process.exit(2)
-}
+if (process.getBuiltinModule === undefined) refuse(`Node ${process.version} is too old: install 20.19, 22.12 or later`)
 const { existsSync } = process.getBuiltinModule('node:fs')
-if (!existsSync(new URL('../dist/lib/launcher/main.js', import.meta.url))) {
-  const directory = new URL('..', import.meta.url).pathname
-  process.stderr.write(`zmpirun: this copy of zmpi is not built: run npm install in ${decodeURI(directory)}\n`)
+const isBuilt = existsSync(new URL('../dist/lib/launcher/main.js', import.meta.url))
+const { main } = await (isBuilt ? import('../dist/lib/launcher/main.js') : import(findLauncher()))
+await main()
+
+/** scp, zip and HTCondor turn the link `node_modules/.bin/zmpirun` into a copy of this file, which lies outside its package. */
+function findLauncher() {
+  let root
+  try {
+    root = new URL('.', import.meta.resolve('zmpi/package.json'))
+  } catch {
+    refuse(
+      `${import.meta.filename} is a copy without its package: copy node_modules, too, or run npm install zmpi there`,
+    )
+  }
+  const launcher = new URL('dist/lib/launcher/main.js', root)
+  if (!existsSync(launcher)) refuse(`this copy of zmpi is not built: run npm install in ${decodeURI(root.pathname)}`)
+  return launcher.href
+}
+
+function refuse(reason) {
+  process.stderr.write(`zmpirun: ${reason}\n`)
   process.exit(2)
 }
-const { main } = await import('../dist/lib/launcher/main.js')
-await main()

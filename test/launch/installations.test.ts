@@ -54,6 +54,14 @@ describe('zmpi', () => {
     return join(directory, 'library.mjs')
   }
 
+  it('runs by a zmpirun that is a copy instead of a link, as after scp -r @more', () => {
+    const copy = join(directory, 'node_modules/.bin/zmpirun')
+    cpSync(`${ROOT}bin/zmpirun.js`, copy)
+    expect(underNode('', copy, 'true')).to.include('is a copy without its package')
+    createLibrary()
+    expect(underNode('', copy, '-n', '1', 'echo', 'runs')).to.equal('runs\n')
+  })
+
   it('is one in a rank that has two installations of it @more', async () => {
     const { stdout, stderr } = await zmpirun([
       '--no-label',
