@@ -6,7 +6,7 @@ import { spawn } from 'node:child_process'
 import type { Socket } from 'node:net'
 import { fileURLToPath } from 'node:url'
 import { isMainThread } from 'node:worker_threads'
-import { MpiError } from '../errors.ts'
+import { MpiError, isMpiError } from '../errors.ts'
 import { ControlClient, type AgentMessage, type Entry } from '../protocol/control.ts'
 import type { Engine } from './engine.ts'
 import { workerRefusal, type Membership } from './membership.ts'
@@ -72,6 +72,15 @@ export class DirectMembership implements Membership {
   async leave(): Promise<void> {
     // Its end tells the proxy that this process has ended.
     await this.#control.flush()
+  }
+
+  /** The stack traces of all ranks would bury the report, which names their lines. zmpirun leaves them out, but other launchers do not. */
+  afterDeadlock(): void {
+    process.on('uncaughtExceptionMonitor', (error) => {
+      const isCaught = process.listenerCount('uncaughtException') > 0 || process.hasUncaughtExceptionCaptureCallback()
+      // Node prints the trace after the last listener of `exit`.
+      if (!isCaught && isMpiError(error) && error.code === 'ERR_DEADLOCK') process.once('exit', () => process.exit())
+    })
   }
 
   #take(message: AgentMessage | undefined): void {

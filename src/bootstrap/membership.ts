@@ -17,6 +17,8 @@ export interface Membership {
   enter(): Entry
   /** Communication is over. Resolves when what was said to the agent has left. */
   leave(): Promise<void>
+  /** The job has reported a deadlock, and the operations of this rank are about to fail. */
+  afterDeadlock?(): void
 }
 
 /** The error for a worker thread: only the main thread of a rank has the connection to the agent. */

@@ -333,6 +333,7 @@ export class RankSession {
     this.#endpoint = undefined
     this.#isClosed = true
     this.#detector?.stop()
+    this.#options.membership?.afterDeadlock?.()
     endpoint.giveUp({ code: 'ERR_DEADLOCK', text: 'is part of a deadlock' })
     this.#onDeadlock(this.#deadlock)
     void endpoint.close()

@@ -62,6 +62,7 @@ else
         expect(ended.code, ended.stderr).to.equal(code)
         expect(ended.stderr).to.match(text)
         expect(ended.stderr.match(/^zmpi:/gm)).to.have.length(1)
+        expect(ended.stderr).not.to.include('ERR_DEADLOCK')
       })
 
     it('ends when a rank is killed', async () => {
