@@ -11,6 +11,7 @@ import { hostname, tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { MpiError, readOr } from '../errors.ts'
 import { isSocket } from '../protocol/control.ts'
+import { readClassAd } from './condor.ts'
 import { expandNodeList } from './node-list.ts'
 
 /** Where the coordinator of a job, which rank 0 starts, is found. */
@@ -81,9 +82,9 @@ export interface EngineSurroundings {
 const SOON = 60
 const LATER = 300
 const KUBERNETES_PORT = 55_527
-/** Ports above that of torch's own store, which takes a new one in each round. */
-const TORCH_PORTS = 8
-/** Where Slurm's ranks meet: one of the ports above those that systems hand out. */
+/** Rank 0 chooses among so many ports. Torch's own store takes a new one in each round, and jobs of HTCondor may have the same number. */
+const SPARE_PORTS = 8
+/** Where the ranks of Slurm and HTCondor meet: one of the ports above those that systems hand out. */
 const FIRST_PORT = 61_440
 const PORTS = 4096
 const MOST_NODES = 65_536
@@ -94,6 +95,10 @@ const EXPORTS =
 const SECRET =
   'give all ranks one secret, ZMPI_SECRET=$(openssl rand -hex 32) or a file that only you read, ZMPI_SECRET_FILE; ' +
   'ZMPI_INSECURE=1 goes without encryption'
+/** All users of HTCondor can read the variables of a job. */
+const CONDOR_SECRET =
+  'write a secret to a file, (umask 077; openssl rand -hex 32 > secret), and submit the job with environment = ZMPI_SECRET_FILE=secret'
+const ALONE = 'with ZMPI_SIZE=1, each process is alone'
 
 /** The place that a launcher gives this process. */
 interface Found extends Omit<Engine, 'meeting'> {
@@ -107,7 +112,7 @@ interface Found extends Omit<Engine, 'meeting'> {
 
 /** The launcher that has started this process as one of several ranks. Throws MpiError `ERR_LAUNCH` if it cannot be joined. */
 export function detectEngine(surroundings: EngineSurroundings): Engine | undefined {
-  for (const recognize of [pmi, openMpi, prrte, torchrun, slurm, kubernetes]) {
+  for (const recognize of [pmi, openMpi, prrte, torchrun, slurm, flux, kubernetes, condor]) {
     const found = recognize(surroundings)
     if (found === undefined) continue
     const { isLocal, localJob = found.job, meeting: ofHosts, ...engine } = found
@@ -121,7 +126,8 @@ export function detectEngine(surroundings: EngineSurroundings): Engine | undefin
 
 function pmi({ environment, isSocket: isOpen }: EngineSurroundings): Found | undefined {
   const { PMI_FD, PMI_PORT, PMI_ID, PMI_RANK, PMI_JOBID, PALS_APID } = environment
-  const name = PMI_JOBID === undefined ? 'mpiexec (PMI)' : 'srun (PMI)'
+  const isOfFlux = PMI_RANK !== undefined && environment['FLUX_JOB_SIZE'] === environment['PMI_SIZE']
+  const name = `${PMI_JOBID === undefined ? (isOfFlux ? 'flux run' : 'mpiexec') : 'srun'} (PMI)`
   if (PMI_PORT !== undefined && PMI_ID !== undefined) {
     const at = { ...hostAndPort('PMI_PORT', PMI_PORT), id: PMI_ID }
     return { name, place: undefined, job: PMI_ID, patience: SOON, isLocal: false, meeting: () => ({ kind: 'pmi', at }) }
@@ -189,7 +195,7 @@ function torchrun({ environment }: EngineSurroundings): Found | undefined {
     const port = whole('MASTER_PORT', MASTER_PORT) + 1
     const secret = secretOf(environment, name, place)
     const isWide = LOCAL_WORLD_SIZE !== undefined
-    return { kind: 'address', host: MASTER_ADDR, port, ports: TORCH_PORTS, isWide, secret }
+    return { kind: 'address', host: MASTER_ADDR, port, ports: SPARE_PORTS, isWide, secret }
   }
   const isLocal = LOCAL_WORLD_SIZE === WORLD_SIZE
   return { name, place, job: run ?? '', localJob, patience: LATER, hasLogForEachHost: true, isLocal, meeting }
@@ -218,6 +224,45 @@ function slurm({ environment, parent }: EngineSurroundings): Found | undefined {
     return { kind: 'address', host: firstNode(nodes), port, secret, isSlurmNode: true }
   }
   return { name, place, job, patience: SOON, isLocal: environment['SLURM_STEP_NUM_NODES'] === '1', meeting }
+}
+
+/** Flux offers PMI by default, and `pmi` has then found it. */
+function flux({ environment }: EngineSurroundings): Found | undefined {
+  const { FLUX_TASK_RANK, FLUX_JOB_ID: job = '', FLUX_JOB_NNODES, FLUX_URI } = environment
+  if (FLUX_TASK_RANK === undefined || isAlone(environment)) return undefined
+  const name = 'flux run'
+  const place = placeOf(environment, 'FLUX_TASK_RANK', 'FLUX_JOB_SIZE')
+  const meeting = (): never => {
+    throw refusal(name, place, `it offers no way to the other ranks: add "-o pmi=simple" to its options; ${ALONE}`)
+  }
+  return { name, place, job, localJob: `${FLUX_URI} ${job}`, patience: SOON, isLocal: FLUX_JOB_NNODES === '1', meeting }
+}
+
+/** Each slot has a temporary directory of its own, so even the ranks of one host meet at an address. */
+function condor({ environment }: EngineSurroundings): Found | undefined {
+  if (environment['_CONDOR_PROCNO'] === undefined || isAlone(environment)) return undefined
+  const name = 'the parallel universe of HTCondor'
+  const place = placeOf(environment, '_CONDOR_PROCNO', '_CONDOR_NPROCS')
+  const ad = readClassAd(environment['_CONDOR_JOB_AD'])
+  const job = ad('ClusterId') ?? ''
+  const meeting = (): Meeting => {
+    // A slot is called `slot1_2@host`.
+    const [, host] = /^(?:[^,]*@)?([^,]+)/.exec(ad('AllRemoteHosts') ?? '') ?? []
+    if (host === undefined)
+      throw refusal(
+        name,
+        place,
+        'it does not tell where rank 0 is; name a file that all hosts share: ZMPI_RENDEZVOUS=/path',
+      )
+    const secret = secretOf(environment, name, place, `${CONDOR_SECRET}; ${ALONE}`)
+    return { kind: 'address', host, port: FIRST_PORT + (Number(job) % PORTS), ports: SPARE_PORTS, secret }
+  }
+  return { name, place, job, patience: LATER, hasLogForEachHost: true, isLocal: false, meeting }
+}
+
+/** The user says that each process is alone, or a rank of zmpirun has started this one. */
+function isAlone({ ZMPI_SIZE, ZMPI_JOB }: NodeJS.ProcessEnv): boolean {
+  return ZMPI_SIZE === '1' || ZMPI_JOB !== undefined
 }
 
 function kubernetes({ environment, hostName, hosts }: EngineSurroundings): Found | undefined {
@@ -265,12 +310,12 @@ function fileOf({ temporary, user }: EngineSurroundings, job: string): Meeting {
   return { kind: 'file', path: join(temporary, `zmpi-${user}-${digest}`), isLocal: true }
 }
 
-function secretOf(environment: NodeJS.ProcessEnv, name: string, place?: RankPlace): Secret {
+function secretOf(environment: NodeJS.ProcessEnv, name: string, place?: RankPlace, remedy: string = SECRET): Secret {
   const { ZMPI_SECRET: text, ZMPI_SECRET_FILE: file, ZMPI_INSECURE: insecure } = environment
   if (text !== undefined && text !== '') return { text }
   if (file !== undefined && file !== '') return { file }
   if (insecure === '1') return 'insecure'
-  throw refusal(name, place, `nothing keeps strangers out of the network between the ranks; ${SECRET}`)
+  throw refusal(name, place, `nothing keeps strangers out of the network between the ranks; ${remedy}`)
 }
 
 function refusal(name: string, place: RankPlace | undefined, reason: string): MpiError {

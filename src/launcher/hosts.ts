@@ -6,6 +6,7 @@
  */
 import { readFileSync } from 'node:fs'
 import { isIPv6 } from 'node:net'
+import { hostname } from 'node:os'
 import { expandHostName, expandNodeList, shorten, splitNodeList } from '../bootstrap/node-list.ts'
 import { MAXIMUM_RANKS, UsageError } from './option-table.ts'
 
@@ -21,6 +22,8 @@ export interface HostEntry {
   readonly tasks?: number | undefined
   readonly port?: string | undefined
   readonly interface?: string | undefined
+  /** The number by which Flux reaches the host. */
+  readonly broker?: number | undefined
 }
 
 /** Reads a hostfile: one host a line, `#` begins a comment, a host that is named again adds its slots (1 where a line gives none). */
@@ -132,7 +135,7 @@ export interface Allocation {
   readonly name: string
   /** Each with a number of slots. */
   readonly hosts: readonly HostEntry[]
-  readonly launcher: 'ssh' | 'slurm'
+  readonly launcher: 'ssh' | 'slurm' | 'flux'
   /** The scheduler's name for this machine, if it has one. */
   readonly ownName: string | undefined
 }
@@ -150,10 +153,18 @@ const HOSTFILES = [
   ['Kubernetes', 'KUBERNETES_SERVICE_HOST', 'I_MPI_HYDRA_HOST_FILE'],
 ] as const
 
+type Scheduler = 'Slurm' | 'Flux' | (typeof HOSTFILES)[number][0]
+
 /** The scheduler in whose job this process runs, whichever hosts the user names. */
-export function schedulerOf(environment: NodeJS.ProcessEnv): 'Slurm' | (typeof HOSTFILES)[number][0] | undefined {
+export function schedulerOf(environment: NodeJS.ProcessEnv): Scheduler | undefined {
   if (environment['SLURM_JOB_ID']) return 'Slurm'
-  return HOSTFILES.find(([, job, hosts]) => environment[job] && environment[hosts])?.[0]
+  const [found] = HOSTFILES.find(([, job, hosts]) => environment[job] && environment[hosts]) ?? []
+  return found ?? (isInFlux(environment) ? 'Flux' : undefined)
+}
+
+/** True for the script of an instance of Flux. False for a task of `flux run`, which has only the cores to which it is bound. */
+export function isInFlux({ FLUX_URI, FLUX_JOB_ID }: NodeJS.ProcessEnv): boolean {
+  return Boolean(FLUX_URI) && !FLUX_JOB_ID
 }
 
 export function findAllocation(environment: NodeJS.ProcessEnv, read: typeof readTextFile): Allocation | undefined {
@@ -183,7 +194,7 @@ function textOfLsf(hosts: string, variable: 'LSB_MCPU_HOSTS' | 'LSB_HOSTS'): str
 /** The part of an allocation that the user names; a host without a number of slots has all that it has there. */
 export function selectHosts(allocation: Allocation, wanted: readonly HostEntry[]): HostEntry[] {
   return wanted.map((entry) => {
-    const known = allocation.hosts.find((host) => isSameHost(host.name, entry.name, allocation.ownName))
+    const known = allocation.hosts.find((host) => isSameHost(host.name, entry.name, allocation.ownName ?? hostname()))
     if (known === undefined)
       throw new UsageError(
         `${entry.name} is not in ${allocation.name}, which has ${allocation.hosts.map(({ name }) => name).join(', ')}: ` +
@@ -191,14 +202,15 @@ export function selectHosts(allocation: Allocation, wanted: readonly HostEntry[]
       )
     if (entry.user !== undefined)
       throw new UsageError(`${entry.user}@${entry.name}: in ${allocation.name} every rank is yours; leave out the user`)
-    return entry.slots === undefined ? known : { ...entry, name: known.name }
+    return entry.slots === undefined ? known : { ...entry, name: known.name, broker: known.broker }
   })
 }
 
 /** A node may be called by the first part of its name, and this machine `localhost`. */
-function isSameHost(name: string, wanted: string, ownName: string | undefined): boolean {
+function isSameHost(name: string, wanted: string, ownName: string): boolean {
   const [known, other] = [name.toLowerCase(), wanted.toLowerCase()]
-  return known === other || known.split('.')[0] === other || (other === 'localhost' && name === ownName)
+  const isCalled = (word: string): boolean => known === word || known.split('.')[0] === word
+  return isCalled(other) || (other === 'localhost' && isCalled(ownName.toLowerCase()))
 }
 
 /** Slots are those of `SLURM_TASKS_PER_NODE`. In a step, that speaks of the step, so `SLURM_JOB_CPUS_PER_NODE` goes first. */

@@ -162,7 +162,7 @@ async function run(settings: LaunchSettings, prepared: Prepared): Promise<Launch
     const request = { ...prepared, environment, targets, input, isEmbedded: true }
     const insight = options.stats ? new (await import('./insight.ts')).Insight(request) : undefined
     const { exitCode, failure, lastLines, ranks } = await launchJob(insight?.request ?? request, (job) => {
-      if (handleSignals) cleanUp.push(listenToSignals(job, () => process.exit(130)))
+      if (handleSignals) cleanUp.push(listenToSignals(job, (status) => process.exit(status)))
       signal.throwIfAborted()
       let later: NodeJS.Immediate | undefined
       const abort = (): void => {
@@ -307,7 +307,7 @@ const KINDS: Readonly<Record<keyof LaunchSettings, SettingKind>> = {
   transport: oneOf('auto', 'zmq', 'shm'),
   interface: TEXT,
   ports: ['a range, as in "40000-40100"', (value) => /^\d{4,5}-\d{4,5}$/.test(String(value))],
-  launcher: oneOf('ssh', 'slurm', 'local', 'qrsh', 'pbs'),
+  launcher: oneOf('ssh', 'slurm', 'local', 'qrsh', 'pbs', 'flux'),
   logLevel: oneOf('trace', 'debug', 'info', 'warn', 'error', 'fatal', 'silent'),
   sshArguments: TEXT,
   restarts: ['a whole number from 0 on', (value) => Number.isSafeInteger(value) && Number(value) >= 0],

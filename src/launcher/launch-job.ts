@@ -3,7 +3,7 @@
  * and lets the signals of this process act on it.
  */
 import { promises, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs'
-import { hostname } from 'node:os'
+import { constants, hostname } from 'node:os'
 import { dirname, join } from 'node:path'
 import type { Readable } from 'node:stream'
 import { isatty } from 'node:tty'
@@ -267,11 +267,14 @@ const FAREWELL = 50
 /** Milliseconds in which a second SIGINT in a terminal belongs to the same Ctrl-C: npm gets it too, and passes it on. */
 const SAME_PRESS = 200
 
-/** Lets the signals of this process act on a job. Returns a function that ends this. `leave`: the user does not want to wait any longer. */
-export function listenToSignals(job: () => Job | undefined, leave: () => void): () => void {
+/**
+ * Lets the signals of this process act on a job. Returns a function that ends this.
+ * @param leave ends this process, because no rank runs, or the user does not want to wait any longer
+ */
+export function listenToSignals(job: () => Job | undefined, leave: (status: number) => void): () => void {
   const survivesHangup = hangupPolicy()
   const interrupt = (signal: 'SIGINT' | 'SIGTERM' | 'SIGHUP') => (): void => {
-    if (job()?.interrupt(signal) !== true) leave()
+    if (job()?.interrupt(signal) !== true) leave(128 + constants.signals[signal])
   }
   const isInTerminal = [0, 1, 2].some((descriptor) => isatty(descriptor))
   let pressed = -Infinity

@@ -6,6 +6,7 @@
 import { existsSync, readdirSync } from 'node:fs'
 import { availableParallelism, constants, hostname, networkInterfaces, userInfo } from 'node:os'
 import { join } from 'node:path'
+import { coresOfSlot } from '../bootstrap/condor.ts'
 import { noDescriptorError } from '../descriptors.ts'
 import { readOr } from '../errors.ts'
 import { mergeHosts, type HostEntry } from './hosts.ts'
@@ -26,8 +27,9 @@ export interface Machine {
 }
 
 export function thisMachine(): Machine {
+  const granted = Math.min(availableParallelism(), readGroupLimits().cores, coresOfSlot(process.env))
   // Ranks that wait poll for a while, so a part of a core is not enough for another one.
-  const parallelism = Math.max(1, Math.floor(Math.min(availableParallelism(), readGroupLimits().cores)))
+  const parallelism = Math.max(1, Math.floor(granted))
   return {
     name: hostname(),
     // In a container, the user id may have no name.

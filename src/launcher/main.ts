@@ -17,6 +17,12 @@ const EXIT_TEXT_LOST = 1
 const EXIT_REFUSED = 2
 const EXIT_CRASHED = 125
 const EXIT_INTERRUPTED = 130
+const EXIT_ALARM = 142
+
+/** The variables by which other launchers number their processes. Number 1 warns, because a script may start zmpirun on number 0 alone. */
+const RANKS_OF_OTHERS = ['PMI_RANK', 'OMPI_COMM_WORLD_RANK', 'FLUX_TASK_RANK', '_CONDOR_PROCNO']
+const STARTED_SEVERAL_TIMES =
+  'another launcher has started zmpirun several times, and each runs a job of its own; for one job, let that launcher start node with your program'
 
 export async function main(): Promise<void> {
   process.on('uncaughtException', crash)
@@ -50,6 +56,7 @@ async function run(argv: readonly string[]): Promise<number> {
   const { options } = command
   const machine = thisMachine()
   const plan = planJob(options, machine, environment)
+  if (RANKS_OF_OTHERS.some((name) => environment[name] === '1')) tell(`zmpirun: warning: ${STARTED_SEVERAL_TIMES}\n`)
   const hosts = plan.origin === undefined ? '' : `hosts: ${plan.origin}\n`
   const map = options.displayMap || options.dryRun ? `${hosts}${renderMap(plan.placements, options)}` : ''
   if (options.dryRun) {
@@ -72,7 +79,9 @@ async function run(argv: readonly string[]): Promise<number> {
   const isWatched = options.stats || options.watch || options.trace !== undefined
   const insight = isWatched ? new (await import('./insight.ts')).Insight(request) : undefined
   const { exitCode } = await launchJob(insight?.request ?? request, (job) => {
-    listenToSignals(job, () => process.exit(EXIT_INTERRUPTED))
+    listenToSignals(job, (status) => process.exit(status))
+    // Flux sends it at the time limit.
+    process.on('SIGALRM', () => job()?.interrupt('SIGALRM') ?? process.exit(EXIT_ALARM))
     if (shell !== undefined) endWithShell(shell)
   })
   tell(insight?.finish() ?? '')

@@ -52,8 +52,8 @@ const TABLE = {
     ['lease S', 'seconds of silence after which another host is taken for lost; default: 5'],
     ['insecure', 'between hosts: no encryption, and nobody has to prove who they are'],
     [
-      'launcher ssh|slurm|local|qrsh|pbs',
-      'how other hosts are reached; default: slurm in a job of Slurm, else ssh; local: not at all, all run here; qrsh: by Grid Engine; pbs: by PBS',
+      'launcher ssh|slurm|local|qrsh|pbs|flux',
+      'how other hosts are reached; default: slurm or flux in a job of theirs, else ssh; local: not at all, all run here; qrsh: by Grid Engine; pbs: by PBS',
     ],
     ['ssh-args ARGS', 'further arguments for ssh'],
   ],

@@ -48,7 +48,7 @@ export interface LaunchOptions {
   /** Everything that listens on a network takes one of these ports, as `40000-40100`; undefined: any free one. */
   readonly ports: string | undefined
   /** How agents are started on other hosts; undefined: found by itself. */
-  readonly launcher: 'ssh' | 'slurm' | 'local' | 'qrsh' | 'pbs' | undefined
+  readonly launcher: 'ssh' | 'slurm' | 'local' | 'qrsh' | 'pbs' | 'flux' | undefined
   /** Seconds of silence after which another host is taken for lost. @default 5 */
   readonly lease: number
   /** Nothing that goes over the network is encrypted, and nobody there has to prove who they are. */
@@ -189,7 +189,7 @@ export function readJobOptions(
     transport: given.choice('transport', TRANSPORTS) ?? defaults.transport,
     interface: given.text('interface', /^[A-Za-z0-9][A-Za-z0-9._:/-]*$/, 'a name as eth0 or a subnet as 10.0.0.0/8'),
     ports: readPorts('--ports', given.text('ports')) ?? defaults.ports,
-    launcher: given.choice('launcher', ['ssh', 'slurm', 'local', 'qrsh', 'pbs']),
+    launcher: given.choice('launcher', ['ssh', 'slurm', 'local', 'qrsh', 'pbs', 'flux']),
     lease: given.seconds('lease', 0.5) ?? defaults.lease,
     insecure: given.flag('insecure'),
     sshArguments: given.text('ssh-args'),

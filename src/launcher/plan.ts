@@ -6,8 +6,9 @@ import { bufferBytes, spinMicroseconds } from '../protocol/environment.ts'
 import { parseAlgorithms } from '../collectives/select.ts'
 import { isWindows } from '../protocol/windows.ts'
 import { counted } from '../text.ts'
+import { fluxAllocation } from './flux.ts'
 import { findAllocation, parseHostList, parseHostfile, readTextFile, schedulerOf, selectHosts } from './hosts.ts'
-import type { HostEntry } from './hosts.ts'
+import { isInFlux, type Allocation, type HostEntry } from './hosts.ts'
 import { judge, resolveHosts, type Demand, type Machine } from './machine.ts'
 import { map, type Host, type Mapping } from './mapping.ts'
 import { colonHint, type LaunchOptions } from './options.ts'
@@ -40,7 +41,9 @@ export function planJob(
   lost: ReadonlySet<string> = new Set(),
 ): Plan {
   for (const { environment: own } of options.applications) checkVariables({ ...environment, ...own })
-  const { entries, ownName = machine.name, launcher, origin } = chooseHosts(options, environment)
+  const warnings: string[] = []
+  const choice = chooseHosts(options, environment, (text) => warnings.push(text))
+  const { entries, ownName = machine.name, launcher, origin } = choice
   const hosts = resolveHosts(entries, { ...machine, name: ownName }).filter(({ name }) => !lost.has(name))
   if (lost.size > 0) checkRoom(options, hosts, lost)
   const cannotBind = options.bindTo === 'core' && !hasTaskset(environment)
@@ -73,7 +76,7 @@ export function planJob(
     sharesMemory: options.transport !== 'zmq',
   }
   const warning = judge(demand, machine.limits)
-  const warnings = [...mapping.warnings, ...(warning === undefined ? [] : [warning])]
+  warnings.push(...mapping.warnings, ...(warning === undefined ? [] : [warning]))
   if (cannotBind)
     warnings.push('--bind-to core needs taskset (of util-linux, for Linux), which is not in PATH: ranks are not bound')
   for (const { kind, path } of size > 1 ? programs : [])
@@ -127,7 +130,7 @@ function networkOf(options: LaunchOptions, entries: readonly HostEntry[]): Plan[
 }
 
 /** The user's hosts go before those of a scheduler, and those before this machine. A scheduler's launcher reaches only the hosts of its job. */
-function chooseHosts(options: LaunchOptions, environment: NodeJS.ProcessEnv): HostChoice {
+function chooseHosts(options: LaunchOptions, environment: NodeJS.ProcessEnv, warn: (text: string) => void): HostChoice {
   const named = readEntries(options, environment)?.map((entry) => ({
     ...entry,
     // `--ppn 2 -H a,b` means two on each.
@@ -135,7 +138,13 @@ function chooseHosts(options: LaunchOptions, environment: NodeJS.ProcessEnv): Ho
   }))
   const wanted = options.launcher
   const isFree = wanted === 'local' || (wanted === 'ssh' && named !== undefined)
-  const allocation = isFree ? undefined : findAllocation(environment, readTextFile)
+  const isOfFlux = wanted === 'flux' || (named === undefined && schedulerOf(environment) === 'Flux')
+  let allocation: Allocation | undefined
+  if (!isFree) allocation = isOfFlux ? askFlux(environment, wanted, warn) : findAllocation(environment, readTextFile)
+  if (wanted === 'flux' && allocation === undefined)
+    throw new UsageError(
+      '--launcher flux: this is no script of a job of Flux; get one first: flux alloc -N 2 zmpirun … (or flux batch)',
+    )
   if (wanted === 'slurm' && allocation?.launcher !== 'slurm')
     throw new UsageError('--launcher slurm: this is no job of Slurm; get one first: salloc -n 4 zmpirun … (or sbatch)')
   if (wanted === 'qrsh' && schedulerOf(environment) !== 'Grid Engine')
@@ -144,12 +153,29 @@ function chooseHosts(options: LaunchOptions, environment: NodeJS.ProcessEnv): Ho
     throw new UsageError(
       '--launcher pbs: this is no job of PBS; submit one: qsub -l select=2:ncpus=4:mpiprocs=4 job.sh',
     )
-  const launcher = wanted ?? (allocation?.launcher === 'slurm' ? 'slurm' : 'ssh')
+  const launcher = wanted ?? allocation?.launcher ?? 'ssh'
   const ownName = allocation?.ownName
   if (named === undefined) return { entries: allocation?.hosts, ownName, launcher, origin: allocation?.name }
   if (launcher === 'ssh' || allocation === undefined)
     return { entries: named, ownName: undefined, launcher, origin: undefined }
   return { entries: selectHosts(allocation, named), ownName, launcher, origin: `a part of ${allocation.name}` }
+}
+
+/** A container may have the variables of Flux without its command. The job then runs on this machine, unless the user has asked for Flux. */
+function askFlux(
+  environment: NodeJS.ProcessEnv,
+  wanted: LaunchOptions['launcher'],
+  warn: (text: string) => void,
+): Allocation | undefined {
+  try {
+    return isInFlux(environment) ? fluxAllocation(environment) : undefined
+  } catch (error) {
+    const { code, message } = error as NodeJS.ErrnoException
+    const problem = `Flux has not named its hosts (${code === 'ENOENT' ? 'flux is not in PATH' : message})`
+    if (wanted === 'flux') throw new UsageError(`--launcher flux: ${problem}; try it by hand: flux resource list`)
+    warn(`${problem}, so all ranks run on this machine; if that is meant, give -H localhost`)
+    return undefined
+  }
 }
 
 function readEntries({ hosts, hostfile }: LaunchOptions, environment: NodeJS.ProcessEnv): HostEntry[] | undefined {

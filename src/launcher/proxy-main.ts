@@ -347,7 +347,7 @@ async function introduce(place: RankPlace, token: string = '', via: string): Pro
 
 // The launcher's signals reach whole groups. The rank decides what they mean to it.
 for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) process.on(signal, () => coordinator?.interrupt())
-for (const signal of ['SIGUSR1', 'SIGUSR2'] as const) process.on(signal, () => {})
+for (const signal of ['SIGUSR1', 'SIGUSR2', 'SIGALRM'] as const) process.on(signal, () => {})
 process.on('uncaughtException', (error) => refuse(`its proxy has failed: ${error.stack ?? String(error)}`))
 process.stderr.on('error', () => {})
 

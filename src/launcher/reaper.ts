@@ -37,7 +37,7 @@ const KILL_JOB = `for (let look = 0; look < 3; look++) {
  * shell ignores those signals, too.
  */
 const SCRIPT = `
-trap '' HUP INT QUIT TERM TSTP PIPE USR1 USR2 XCPU
+trap '' HUP INT QUIT TERM TSTP PIPE USR1 USR2 ALRM XCPU
 groups=' '
 while read -r line; do
   case $line in

@@ -110,6 +110,7 @@ export const ARRAY_INDEXES: Readonly<Record<string, string | undefined>> = {
   PBS_ARRAYID: undefined,
   AWS_BATCH_JOB_ARRAY_INDEX: undefined,
   SGE_TASK_ID: undefined,
+  FLUX_JOB_CC: undefined,
   LSB_JOBINDEX: '0',
   JOB_COMPLETION_INDEX: '0',
   BATCH_TASK_INDEX: '0',

@@ -39,8 +39,8 @@ export type SavingReport =
   /** From an agent: another job has taken the directory. */
   | { readonly kind: 'lost'; readonly reason: string }
 
-/** Signals that end a job. SIGUSR2 does so only if it would kill a rank: Grid Engine and LSF send it before they kill a job. */
-export type EndingSignal = 'SIGINT' | 'SIGTERM' | 'SIGHUP' | 'SIGUSR2'
+/** Signals that end a job. The last two do so only if they would kill a process. Schedulers send them before they kill a job. */
+export type EndingSignal = 'SIGINT' | 'SIGTERM' | 'SIGHUP' | 'SIGUSR2' | 'SIGALRM'
 
 export interface Beginning {
   readonly step: number

@@ -9,6 +9,7 @@ import { constants } from 'node:os'
 import { basename, resolve as resolvePath } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { crc32 } from 'node:zlib'
+import { queueIndexOf, warningOfScratch } from '../bootstrap/condor.ts'
 import { session } from '../bootstrap/world.ts'
 import { failures, readOr, refuse } from '../errors.ts'
 import { nextTurn, pause } from '../globals.ts'
@@ -111,7 +112,7 @@ const ASK_CHECK = 2
 const LONGEST_PAUSE = 2_000_000
 /** Seconds after which a rank first reports that it waits for the file system. */
 const LONG_WAIT = 30
-const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGUSR1', 'SIGUSR2'] as const
+const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGUSR1', 'SIGUSR2', 'SIGALRM'] as const
 const OVER = { done: true, value: undefined } as const
 
 /** This rank in one run of the job. */
@@ -152,7 +153,7 @@ class ResumedLoop {
   #settle: [resolve: (order: SavingOrder) => void, reject: (error: unknown) => void] = [() => {}, () => {}]
   readonly #onSignal = (signal: NodeJS.Signals): void => {
     // The program has its own use for that signal, as with `--heapsnapshot-signal`.
-    if (signal === 'SIGUSR2' && process.listenerCount(signal) > 1) return
+    if ((signal === 'SIGUSR2' || signal === 'SIGALRM') && process.listenerCount(signal) > 1) return
     this.#signalledAt = performance.now()
     this.#report({ kind: 'signal', signal: signal as (typeof SIGNALS)[number] })
   }
@@ -175,7 +176,7 @@ class ResumedLoop {
   async #find(ranks: Communicator): Promise<object | undefined> {
     const { directory: named, rows } = this.#options
     const [, path = '', ...words] = process.argv
-    const index = arrayIndexOf(process.env)
+    const index = arrayIndexOf(process.env) ?? queueIndexOf(process.env)
     const own = resolvePath(stateName(path || 'node', words, index))
     const program = [basename(path), readOr(0, () => crc32(readFileSync(path)))] as const
     const command: Command = { program, arguments: words }
@@ -188,6 +189,8 @@ class ResumedLoop {
     // The pods of an Indexed Job may be the ranks of one job, each with another index.
     const { run, own: byDefault, index: arrayIndex } = all[0] as (typeof all)[0]
     const directory = named ?? byDefault
+    const warning = world.rank === 0 ? warningOfScratch(process.env, directory) : undefined
+    if (warning !== undefined) this.#report({ kind: 'print', text: `warning: ${warning}` })
     const hosts = session.hosts ?? all.map(() => 0)
     const isLeader = hosts.indexOf(hosts[world.rank] ?? 0) === world.rank
     const parts = rows !== undefined && Object.keys(rows).length === 0 ? 1 : world.size

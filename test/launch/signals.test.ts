@@ -260,7 +260,7 @@ describe('death of zmpirun by SIGKILL', () => {
     const run = start('family')
     await ready(run)
     const reaper = run.processes().find((pid) => readFileSync(`/proc/${pid}/cmdline`, 'utf8').includes("trap ''"))
-    for (const signal of ['SIGUSR1', 'SIGUSR2', 'SIGXCPU']) process.kill(reaper as number, signal)
+    for (const signal of ['SIGUSR1', 'SIGUSR2', 'SIGALRM', 'SIGXCPU']) process.kill(reaper as number, signal)
     run.kill('SIGKILL')
     await run.ended
   })

@@ -35,7 +35,7 @@ const SHUTDOWN_TIME = 1000
 /** The launcher's name for this host, and the file that takes the place of stdin, if there is one. */
 const [ownName, inputFile] = process.argv.slice(2)
 /** A scheduler has started this process, and sends it signals that are meant for the job. */
-const isScheduled = process.env['SLURM_STEP_ID'] !== undefined
+const isScheduled = (process.env['SLURM_STEP_ID'] ?? process.env['ZMPI_SCHEDULED']) !== undefined
 let connection: LauncherConnection | undefined
 let ranks: HostRanks | undefined
 

@@ -1,6 +1,6 @@
 /**
- * How the agents of other hosts are started: by ssh, by Slurm's srun, by Grid Engine's qrsh, by PBS's pbs_tmrsh, or on this machine to
- * try out a job of several hosts. A `Starter` makes the commands, and a `Start` is such a command while it runs.
+ * How the agents of other hosts are started: by ssh, by Slurm's srun, by Grid Engine's qrsh, by PBS's pbs_tmrsh, by Flux, or on this
+ * machine to try out a job of several hosts. A `Starter` makes the commands, and a `Start` is such a command while it runs.
  */
 import { randomUUID } from 'node:crypto'
 import { closeSync, fstatSync, openSync, rmSync, writeFileSync } from 'node:fs'
@@ -50,6 +50,7 @@ export function nameOf({ name, user }: SshTarget): string {
 const WITHOUT_SSH: Readonly<Record<string, string>> = {
   'Grid Engine': 'let Grid Engine start the ranks: --launcher qrsh',
   PBS: 'let PBS start the ranks: --launcher pbs',
+  Flux: 'let Flux start the ranks: --launcher flux',
 }
 
 /** @throws {UsageError} */
@@ -87,6 +88,14 @@ export function createStarter(launcher: Plan['launcher'], sshArguments = '', env
         command: ([host], inputFile) => pbsCommand((host as Host).name, program, inputFile),
         realName: ({ name }) => name,
         login: ({ name }) => ['pbs_tmrsh', name],
+      }
+    case 'flux':
+      return {
+        // A broker that ends sends SIGTERM to its agent, which must pass that on to the job.
+        environment: { ...environment, ZMPI_SCHEDULED: '1' },
+        command: ([host]) => fluxCommand(host as Host, program),
+        realName: ({ name }) => name,
+        login: ({ broker }) => ['flux', 'exec', `--rank=${broker}`],
       }
     case 'slurm': {
       const own = srunEnvironment(environment)
@@ -289,6 +298,11 @@ function qrshCommand({ SGE_BINARY_PATH = '' }: NodeJS.ProcessEnv, host: string, 
 /** A task of this job of PBS. It gets no input, and its output goes to that of the job. No login shell reads the words. */
 function pbsCommand(host: string, program: AgentProgram, inputFile: string | undefined): string[] {
   return ['pbs_tmrsh', host, '/bin/sh', '-c', agentScript(program, quoteForShell(host), inputFile)]
+}
+
+/** A child of the job's broker on that host. It has the job's cores there, and all variables of this process. */
+function fluxCommand({ name, broker }: Host, program: AgentProgram): string[] {
+  return ['flux', 'exec', `--rank=${broker}`, '--dir=/', '/bin/sh', '-c', agentScript(program, quoteForShell(name))]
 }
 
 /** The agents' step, which zmpirun alone ends. `isExternal`: srun knows `--external-launcher`. */

@@ -43,6 +43,27 @@ const POD = { JOB_COMPLETION_INDEX: '3', ZMPI_SIZE: '4' }
 const SECRET = { ZMPI_SECRET: 'correct horse battery staple' }
 const text = SECRET.ZMPI_SECRET
 
+describe('flux run and the parallel universe of HTCondor', () => {
+  const FLUX = { FLUX_TASK_RANK: '1', FLUX_JOB_SIZE: '4', FLUX_JOB_ID: 'f7', FLUX_JOB_NNODES: '2' }
+  const CONDOR = { _CONDOR_PROCNO: '1', _CONDOR_NPROCS: '4' }
+
+  it('join by PMI, or on one host by a file', () => {
+    expect(detect({ ...FLUX, ...HYDRA })).to.deep.include({ name: 'flux run (PMI)', place: { rank: 1, size: 4 } })
+    expect(detect({ ...FLUX, FLUX_JOB_NNODES: '1' })?.meeting).to.include({ kind: 'file', isLocal: true })
+  })
+
+  it('say what to do if the ranks cannot meet', () => {
+    expect(refusalOf(FLUX)).to.include('-o pmi=simple')
+    expect(refusalOf({ ...CONDOR, ...SECRET })).to.include('ZMPI_RENDEZVOUS=/path')
+  })
+
+  it('leave a process alone if the user says so, or if a rank of zmpirun has started it', () => {
+    for (const job of [FLUX, CONDOR])
+      for (const own of [{ ZMPI_SIZE: '1' }, { ZMPI_SIZE: '2', ZMPI_JOB: '77' }])
+        expect(detect({ ...job, ...own })).to.equal(undefined)
+  })
+})
+
 describe('other launchers', () => {
   const joined: [string, NodeJS.ProcessEnv, Engine['place'], Engine['meeting']][] = [
     ['mpiexec by its descriptor', HYDRA, { rank: 1, size: 4 }, { kind: 'pmi', at: { fd: 6 } }],

@@ -1,3 +1,4 @@
+import { hostname } from 'node:os'
 import { expect } from 'chai'
 import { findAllocation, parseHostList, selectHosts, type Allocation } from '../../../src/launcher/hosts.ts'
 import { UsageError } from '../../../src/launcher/option-table.ts'
@@ -113,6 +114,11 @@ describe('selectHosts', () => {
 
   it('knows this machine', () => {
     expect(select('localhost')).to.deep.equal(['h2:2'])
+  })
+
+  it('knows it also if the scheduler does not name it', () => {
+    const hosts = [{ name: hostname(), slots: 2 }]
+    expect(selectHosts({ ...allocation, hosts, ownName: undefined }, parseHostList('localhost'))).to.deep.equal(hosts)
   })
 
   it('refuses others, and other users', () => {

@@ -213,7 +213,7 @@ describe('parseCommandLine', () => {
     ['--map-by core p', '--map-by "core": must be one of slot, node'],
     ['--stdin -1 p', '--stdin "-1": must be a rank, all or none'],
     ['--transport tcp p', '--transport "tcp": must be one of auto, zmq, shm'],
-    ['--launcher rsh p', '--launcher "rsh": must be one of ssh, slurm, local, qrsh, pbs'],
+    ['--launcher rsh p', '--launcher "rsh": must be one of ssh, slurm, local, qrsh, pbs, flux'],
     ['--log-level loud p', '--log-level "loud": must be one of trace, debug, info, warn, error, fatal, silent'],
     ['--interface -x p', '--interface "-x": must be a name as eth0 or a subnet as 10.0.0.0/8'],
     ['--ports 80-90 p', '--ports 80-90: legal are two ports from 1024 to 65535, as 40000-40100'],

@@ -5,6 +5,7 @@ import { Writable } from 'node:stream'
 import { expect } from 'chai'
 import { exitStatus, type FailureCause } from '../../../src/launcher/ending.ts'
 import type { JobRuns } from '../../../src/launcher/looks.ts'
+import { listenToSignals } from '../../../src/launcher/launch-job.ts'
 import { thisMachine } from '../../../src/launcher/machine.ts'
 import { parseCommandLine } from '../../../src/launcher/options.ts'
 import { planJob } from '../../../src/launcher/plan.ts'
@@ -21,6 +22,17 @@ const loss = (host: string): FailureCause => ({
 type Play = (runs: JobRuns) => FailureCause | undefined
 
 describe('the runs of a job', () => {
+  it('end with the status of a signal that comes between two of them', () => {
+    const statuses: number[] = []
+    const stop = listenToSignals(
+      () => undefined,
+      (status) => statuses.push(status),
+    )
+    process.listeners('SIGTERM').at(-1)?.('SIGTERM')
+    stop()
+    expect(statuses).to.deep.equal([143])
+  })
+
   let directory = ''
   let hostfile = ''
   before(() => {
