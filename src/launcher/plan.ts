@@ -6,6 +6,7 @@ import { bufferBytes, spinMicroseconds } from '../protocol/environment.ts'
 import { parseAlgorithms } from '../collectives/select.ts'
 import { isWindows } from '../protocol/windows.ts'
 import { counted } from '../text.ts'
+import { warningOfOtherSystem } from '../transport/native.ts'
 import { fluxAllocation } from './flux.ts'
 import { findAllocation, parseHostList, parseHostfile, readTextFile, schedulerOf, selectHosts } from './hosts.ts'
 import { isInFlux, type Allocation, type HostEntry } from './hosts.ts'
@@ -77,6 +78,8 @@ export function planJob(
   }
   const warning = judge(demand, machine.limits)
   warnings.push(...mapping.warnings, ...(warning === undefined ? [] : [warning]))
+  const ofInstallation = size > 1 && options.transport !== 'zmq' ? warningOfOtherSystem() : undefined
+  if (ofInstallation !== undefined) warnings.push(ofInstallation)
   if (cannotBind)
     warnings.push('--bind-to core needs taskset (of util-linux, for Linux), which is not in PATH: ranks are not bound')
   for (const { kind, path } of size > 1 ? programs : [])

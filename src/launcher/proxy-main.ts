@@ -15,6 +15,7 @@ import { detectEngine, surroundingsOf, type Engine, type RankPlace } from '../bo
 import { pause } from '../globals.ts'
 import { createLogger, type Logger } from '../logger.ts'
 import { version } from '../package.ts'
+import { warningOfOtherSystem } from '../transport/native.ts'
 import { createSegment } from '../transport/shared-memory/segment.ts'
 import { StateLock } from './claims.ts'
 import { Coordinator } from './direct/coordinator.ts'
@@ -201,6 +202,8 @@ async function serve(engine: Engine): Promise<void> {
   log.debug({ place, meeting: engine.meeting.kind, uptime: process.uptime() }, 'proxy has begun')
   let running: Promise<number> | undefined
   if (place.rank === 0) {
+    const warning = transport === 'zmq' ? undefined : warningOfOtherSystem()
+    if (warning !== undefined) process.stderr.write(`zmpi: warning: ${warning}\n`)
     const settings = { patience, lease, killGrace, transport, logLevel }
     coordinator = new Coordinator({ ...engine, ...settings, size: place.size, rendezvous })
     await coordinator.open()

@@ -2,7 +2,7 @@
  * System calls that ranks need and Node does not have. Only this file imports koffi, which is an optional dependency.
  * If koffi is missing, or the system is not Linux, `loadNative` returns the reason, and zmpi works without shared memory.
  */
-import { closeSync, existsSync, openSync } from 'node:fs'
+import { closeSync, existsSync, openSync, readdirSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import { join } from 'node:path'
 import { installationOf } from '../package.ts'
@@ -147,8 +147,35 @@ function loadKoffi(): Koffi | string {
   try {
     return (loaded ??= loadBinary() ?? (createRequire(import.meta.url)('koffi') as Koffi))
   } catch (error) {
-    return `koffi cannot be loaded (${firstLine(error)})`
+    return `koffi cannot be loaded (${describeOtherSystem() ?? firstLine(error)})`
   }
+}
+
+/** Says what to do if koffi has a binary only for another system. That happens when a project is copied from a laptop to a cluster or an image. */
+function describeOtherSystem(): string | undefined {
+  const installation = installationOf(import.meta.url)
+  // pnpm has the binaries beside the target of the link `koffi`, which `join` would not follow.
+  const systems = ['node_modules', '..']
+    .flatMap((folder) => namesIn(`${join(installation, folder)}/koffi/../@koromix`))
+    .flatMap((name) => /^koffi-(.+)/.exec(name)?.[1] ?? [])
+  const own = `${process.platform}-${process.arch}`
+  if (systems.length === 0 || systems.includes(own)) return undefined
+  return `node_modules was installed for ${systems[0]}, not for ${own}; next: install it anew on this machine, as by npm ci`
+}
+
+/** Does without `readOr`, whose module would delay the start of each rank. */
+function namesIn(directory: string): string[] {
+  try {
+    return readdirSync(directory)
+  } catch {
+    return []
+  }
+}
+
+/** A warning for a job of several ranks, whose messages then go over ZeroMQ. */
+export function warningOfOtherSystem(): string | undefined {
+  const cause = process.platform === 'linux' ? describeOtherSystem() : undefined
+  return cause && `messages take several times as long, because ${cause}`
 }
 
 /** The version of koffi whose binary is loaded directly. A test compares it with package.json. */

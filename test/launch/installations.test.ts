@@ -62,6 +62,20 @@ describe('zmpi', () => {
     expect(underNode('', copy, '-n', '1', 'echo', 'runs')).to.equal('runs\n')
   })
 
+  it('warns if its packages were installed for another system @more', () => {
+    for (const name of ['package.json', 'bin', 'dist/lib'])
+      cpSync(ROOT + name, join(directory, name), { recursive: true })
+    const packages = join(directory, 'node_modules')
+    for (const name of ['koffi', '@koromix/koffi-darwin-arm64']) mkdirSync(join(packages, name), { recursive: true })
+    for (const name of readdirSync(`${ROOT}node_modules`))
+      if (!/^(koffi|@koromix)$/.test(name)) symlinkSync(`${ROOT}node_modules/${name}`, join(packages, name))
+    const run = (): string => underNode('', join(directory, 'bin/zmpirun.js'), '-n', '2', '--oversubscribe', 'true')
+    expect(run()).to.match(/^zmpirun: warning: .* installed for darwin-arm64, not for linux-\w+; next: .* npm ci\n$/)
+    // As after npm install --omit=optional, which the user has chosen.
+    rmSync(join(packages, '@koromix'), { recursive: true })
+    expect(run()).to.equal('')
+  })
+
   it('is one in a rank that has two installations of it @more', async () => {
     const { stdout, stderr } = await zmpirun([
       '--no-label',
