@@ -98,6 +98,10 @@ export class DeferredSession implements Process {
     return (this.#session ?? this.#begin()).untilSettled(operation, site, promise, limits)
   }
 
+  during<T>(work: Promise<T>): Promise<T> {
+    return (this.#session ?? this.#begin()).during(work)
+  }
+
   /** Whether only the connection to the launcher keeps this process alive. */
   isIdle(): Promise<boolean> {
     return (this.#session ?? this.#begin()).isIdle()

@@ -5,7 +5,10 @@ import { packItem, unpackItem, type Item } from '../tasks/values.ts'
 import { placeOfRun, textOf, type FunctionText } from './text.ts'
 
 export type RankRequest =
-  /** Answered with the next call. `file`: for large values. `context`: from one rank, the number of the call's communicator. */
+  /**
+   * Answered with the next call. It comes before `done`, so that call can begin at once, even if the program then computes. `file`: for
+   * large values. `context`: from one rank, the number of the call's communicator.
+   */
   | {
       readonly type: 'next'
       readonly size: number
@@ -52,7 +55,8 @@ interface SessionCall {
   readonly outcomes: Map<number, Outcome>
 }
 
-type RankAnswer = (content: unknown) => void
+/** @param isUrgent this answer and all before it leave at once, not at the end of this turn of the event loop */
+type RankAnswer = (content: unknown, isUrgent?: boolean) => void
 
 /** Requests of a rank that wait for an answer, where it waits although its call has failed, and the error that has ended it. */
 interface SessionRank {
@@ -135,8 +139,9 @@ export class SessionCalls {
       reject(errorAt(stack, error))
   }
 
-  /** Begins the next call when all ranks have asked for it. */
+  /** Begins the next call when all ranks have ended the current one, and have asked for it. */
   #begin(): void {
+    if (this.#current !== undefined) return
     const ranks = [...this.#ranks.values()]
     const isReady = ranks.length === this.#size && ranks.every(({ next }) => next !== undefined)
     const call = isReady && this.#failure === undefined ? this.#waiting.shift() : undefined
@@ -146,7 +151,10 @@ export class SessionCalls {
     for (const rank of ranks) {
       const { answer, file } = rank.next as NonNullable<SessionRank['next']>
       rank.next = undefined
-      answer({ ...call.item, file, call: this.#number, context: this.#context } satisfies NextCall)
+      answer(
+        { ...call.item, file, call: this.#number, context: this.#context } satisfies NextCall,
+        rank === ranks.at(-1),
+      )
     }
   }
 
@@ -161,6 +169,8 @@ export class SessionCalls {
     clearTimeout(this.#timer)
     this.#timer = undefined
     this.#isStuck = false
+    this.#current = undefined
+    this.#begin()
   }
 
   /** Tells ranks that have ended the current call that no other one waits for them, and all that it has failed, if so. */

@@ -93,6 +93,13 @@ function countPrinted(): number | undefined {
   return printed > before ? printed : undefined
 }
 
+/** The rank may be part of a deadlock until the current call has ended on all ranks. */
+function askForCall(file: Item['file']): Promise<NextCall> {
+  // A rank has only its share of the numbers for communicators, so the ranks take turns.
+  const context = ended % size === rank ? session.contexts.choose() : undefined
+  return ask({ type: 'next', size, file, context }, false) as Promise<NextCall>
+}
+
 preloadMessagePack()
 onUncaught(rank, (reply) => session.tell({ type: 'uncaught', reply } satisfies RankRequest))
 // A function may have left operations that nobody awaits.
@@ -109,10 +116,8 @@ await import('../typescript/loader.ts')
 await prepareCompiler()
 const file = createFile()?.offer
 void watchOthers()
-for (;;) {
-  // A rank has only its share of the numbers for communicators, so the ranks take turns.
-  const context = ended % size === rank ? session.contexts.choose() : undefined
-  const next = (await ask({ type: 'next', size, file, context })) as NextCall
+for (let asked = askForCall(file); ;) {
+  const next = await session.during(asked)
   const body = unpackItem(next) as CallBody
   world = worldOf(next.context)
   begun = next.call
@@ -120,6 +125,7 @@ for (;;) {
   const reply = { ...(await outcomeOf(body)), file }
   clearTimeout(timer)
   ended = begun
+  asked = askForCall(file)
   // This rank waits for the others, which may wait for it.
   const site = { stack: `\n    at ${body.work.file}:${body.work.line}:1` }
   await session.untilChanged('the end of run()', site, ask({ type: 'done', reply, printed: countPrinted() }))

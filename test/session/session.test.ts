@@ -1,6 +1,7 @@
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { lstatSync, readdirSync } from 'node:fs'
+import { lstatSync, mkdtempSync, readdirSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { setTimeout as pause } from 'node:timers/promises'
@@ -31,6 +32,26 @@ describe('a session', function () {
     Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 3500)
     expect(await ranks.run(({ state }) => state['rank'] as number)).to.deep.equal([0, 1, 2])
   })
+
+  for (const [where, settings] of [
+    ['this host', {}],
+    ['other hosts', { launcher: 'local', hosts: 'one:2,two:1' }],
+  ] as const)
+    it(`runs a call on ${where} while its program computes @more`, async () => {
+      ranks = await startSession({ ...SETTINGS, ...settings })
+      const directory = mkdtempSync(join(tmpdir(), 'zmpi-session-'))
+      const call = ranks.run(
+        async ({ world }, path) => (await import('node:fs')).mkdirSync(`${path}/${world.rank}`),
+        directory,
+      )
+      const deadline = performance.now() + 20_000
+      while (readdirSync(directory).length < 3 && performance.now() < deadline)
+        Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 10)
+      const made = readdirSync(directory)
+      await call
+      rmSync(directory, { recursive: true })
+      expect(made).to.have.length(3)
+    })
 
   it('runs functions on all ranks, which keep their state, also after errors, until a rank dies', async () => {
     ranks = await startSession(SETTINGS)

@@ -47,11 +47,8 @@ class FakeRank {
   done(outcome: Outcome = { result: this.#rank }): void {
     this.next = undefined
     this.isWaiting = true
-    this.#calls.receive(this.#rank, { type: 'done', reply: packItem(outcome) }, () => {
-      this.isWaiting = false
-      // As in a rank, the next request comes later.
-      queueMicrotask(() => this.#ask())
-    })
+    this.#ask()
+    this.#calls.receive(this.#rank, { type: 'done', reply: packItem(outcome) }, () => (this.isWaiting = false))
   }
 
   throws(error: unknown, isConsequence = false): void {
@@ -73,8 +70,6 @@ describe('the calls of a session', () => {
   let calls = new SessionCalls()
   let ranks: FakeRank[] = []
   const run = (value: unknown): Promise<unknown> => calls.run(() => {}, [value], STACK)
-  /** Resolves when the ranks have asked for their next calls. */
-  const asked = (): Promise<void> => new Promise((resolve) => setImmediate(resolve))
 
   beforeEach(() => {
     calls = new SessionCalls()
@@ -87,12 +82,10 @@ describe('the calls of a session', () => {
     expect(ranks.map(({ next }) => next?.context)).to.deep.equal([100, 100, 100])
     ranks[0]?.done()
     ranks[1]?.done()
-    await asked()
     expect(ranks.map(({ value }) => value)).to.deep.equal([undefined, undefined, 'first'])
     // They may be part of a deadlock.
     expect(ranks.map(({ isWaiting }) => isWaiting)).to.deep.equal([true, true, false])
     ranks[2]?.done()
-    await asked()
     expect(ranks.map(({ value }) => value)).to.deep.equal(['second', 'second', 'second'])
     expect(ranks.map(({ next }) => next?.context)).to.deep.equal([1101, 1101, 1101])
     for (const rank of ranks) rank.done()
@@ -102,13 +95,12 @@ describe('the calls of a session', () => {
     ])
   })
 
-  it('take the values as they are at the call', async () => {
+  it('take the values as they are at the call', () => {
     const value = { n: 1 }
     void run('first')
     void run(value)
     value.n = 2
     for (const rank of ranks) rank.done()
-    await asked()
     expect(ranks[0]?.value).to.deep.equal({ n: 1 })
   })
 
@@ -122,7 +114,6 @@ describe('the calls of a session', () => {
     expect(await failed)
       .to.be.instanceOf(SyntaxError)
       .and.include({ message: 'of rank 1', rank: 1 })
-    await asked()
     const next = run('next')
     expect(ranks.map(({ value }) => value)).to.deep.equal(['next', 'next', 'next'])
     for (const rank of ranks) rank.done()
@@ -140,7 +131,6 @@ describe('the calls of a session', () => {
     for (const error of [await waiting, await outcomeOf((async () => run('later'))())])
       expect(error).to.include({ code: 'ERR_BUSY', rank: 2 }).and.have.property('message').that.matches(text)
     ranks[2]?.done()
-    await asked()
     const next = run('next')
     for (const rank of ranks) rank.done()
     expect(await next).to.deep.equal([0, 1, 2])
