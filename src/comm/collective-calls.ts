@@ -26,7 +26,7 @@ import { isDepartureError, isMismatchError, MpiError } from '../errors.ts'
 import { isPromise } from '../globals.ts'
 import type { BoardCollectives, Round } from '../p2p/board-collectives.ts'
 import type { Endpoint } from '../p2p/endpoint.ts'
-import { callKey, captureCallSite, describeCallSite, type CallSite } from '../p2p/operation.ts'
+import { callKey, captureCallSite, describeCallSite, freedMeanwhileError, type CallSite } from '../p2p/operation.ts'
 import { PostedReceive } from '../p2p/receive.ts'
 import type { Limits } from '../p2p/waits.ts'
 import type { Codec } from '../wire/codec.ts'
@@ -340,6 +340,8 @@ class CollectiveChannel implements Channel, Round {
 
   #receive(source: number, target: TypedArray | undefined): Promise<unknown> {
     if (this.#failure !== undefined) return this.#failure
+    // `free` has come between two steps of this call, and the inbox drops its messages.
+    if (this.scope.isFreed) return this.failed(freedMeanwhileError(this, this.scope), this.call) as Promise<never>
     const receive = new PostedReceive(
       this.context,
       this.#group.processOf(source),

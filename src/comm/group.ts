@@ -69,6 +69,10 @@ export class Context extends Group implements Scope {
     return this.id < PERMANENT
   }
 
+  get isFreed(): boolean {
+    return this.#isFreed
+  }
+
   /** The endpoint, unless the communicator was freed. */
   endpoint(): Endpoint {
     const endpoint = this.#endpoint

@@ -4,7 +4,8 @@ import { session, worldOf } from '../bootstrap/world.ts'
 import { Context } from '../comm/group.ts'
 import { pause } from '../globals.ts'
 import * as zmpi from '../index.ts'
-import { CHANGES } from '../p2p/operation.ts'
+import { CHANGES, freedMeanwhileError } from '../p2p/operation.ts'
+import { Outgoing } from '../p2p/outgoing.ts'
 import { describeThrown, onUncaught } from '../tasks/thrown.ts'
 import { unpackItem, type Item } from '../tasks/values.ts'
 import { createFile } from '../transport/shared-memory/memory-file.ts'
@@ -43,9 +44,16 @@ function endWaits(): void {
   void world.free()
   // Ranks that send to this one learn that it receives nothing more.
   endpoint.look()
-  for (const { context, scope } of ended < begun ? [...endpoint.waiting()] : [])
+  for (const operation of ended < begun ? [...endpoint.waiting()] : []) {
+    const { context, scope } = operation
     if (context === CHANGES) endpoint.inbox.forget(context, scope)
-    else if (scope instanceof Context && !scope.isPermanent) scope.free()
+    else if (scope instanceof Context && !scope.isPermanent) {
+      scope.free()
+      // A send outlasts `free`, and its receiver keeps a communicator on which nothing waits there.
+      if (operation instanceof Outgoing && !operation.settled)
+        endpoint.peers.get(operation.peer.rank).sends.cancel(operation, () => freedMeanwhileError(operation, scope))
+    }
+  }
 }
 
 function placeOfWait(): string {

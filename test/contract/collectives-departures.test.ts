@@ -1,4 +1,4 @@
-/** A collective ends on all living ranks when one has left, and they can go on without it. */
+/** A collective ends on all living ranks when one has left, and they can go on without it. So it does when its communicator is freed. */
 import { expect } from 'chai'
 import { setImmediate as turn } from 'node:timers/promises'
 import { Op } from '../../src/collectives/op.ts'
@@ -222,4 +222,38 @@ for (const { name: network, open } of NETWORKS)
       )
       await job.abandon()
     })
+  })
+
+/** Each rank frees its communicator so many turns of the event loop after the call. */
+async function checkFreed(
+  open: OpenNetwork,
+  size: number,
+  turns: number,
+  call: (comm: Communicator) => Promise<boolean>,
+): Promise<void> {
+  const job = await makeJob(size, open, TIGHT)
+  const ends = job.ranks.map(async (comm) => {
+    const own = await comm.duplicate()
+    const outcome = call(own).catch((error: MpiError) => error.code)
+    for (let count = 0; count < turns; count++) await turn()
+    await own.free()
+    expect(await outcome, `size ${size}, ${turns} turns`).to.be.oneOf([true, 'ERR_FREED'])
+    expect(await comm.allreduce(1, Op.sum)).to.equal(size)
+  })
+  try {
+    await Promise.all(ends)
+  } finally {
+    await job.abandon()
+  }
+}
+
+for (const { name: network, open } of NETWORKS)
+  describe(`a collective whose communicator is freed between two of its steps: ${network} @more`, function () {
+    this.timeout(120_000)
+    for (const [name, call] of Object.entries(CALLS))
+      it(`${name} ends with its result or ERR_FREED`, async () => {
+        for (const size of network === 'memory' ? [2, 3, 4, 5, 6, 7, 8, 9] : [5])
+          for (const length of size === 5 ? [3, LONG] : [3])
+            for (const turns of [0, 2]) await checkFreed(open, size, turns, (comm) => call(comm, length))
+      })
   })

@@ -80,16 +80,17 @@ describe('a session', function () {
     expect(String((failed as Error).stack)).to.match(/session\.test\.[jt]s:\d+/)
 
     // … and what they wait for without a message, or until somebody receives
-    for (const how of ['lock', 'queue', 'send']) {
+    for (const how of ['lock', 'queue', 'send', 'send on a duplicate']) {
       const ended = await ranks
         .run(async ({ world, state }, what) => {
           state['grid'] ??= await world.cartesian([3])
           const { lock, queue } = await import('zmpi/shared')
-          const [mutex, items] = [await lock(), await queue()]
+          const [mutex, items, duplicate] = [await lock(), await queue(), await world.duplicate()]
           if (world.rank === 1) await mutex.acquire()
           await world.barrier()
           if (world.rank === 1) throw new RangeError(what)
           if (what === 'send') await world.send(1, 1, { synchronous: true })
+          if (what === 'send on a duplicate') await duplicate.send(1, 1, { synchronous: true })
           await (what === 'lock' ? mutex.acquire() : items.take())
         }, how)
         .catch((error: unknown) => error)
