@@ -13,9 +13,7 @@ function findLauncher() {
   try {
     root = new URL('.', import.meta.resolve('zmpi/package.json'))
   } catch {
-    refuse(
-      `${import.meta.filename} is a copy without its package: copy node_modules, too, or run npm install zmpi there`,
-    )
+    refuse(`${import.meta.filename} is a copy without its package: copy all of node_modules, or run npm ci there`)
   }
   const launcher = new URL('dist/lib/launcher/main.js', root)
   if (!existsSync(launcher)) refuse(`this copy of zmpi is not built: run npm install in ${decodeURI(root.pathname)}`)

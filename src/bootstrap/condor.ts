@@ -1,12 +1,12 @@
 /**
- * What HTCondor tells a job. It has few variables for that. Two of them name files with lines `Name = value`, its ClassAds: one
- * describes the job, and one its slot.
+ * Reads the facts about a job of HTCondor. Two variables name files with lines `Name = value`, which are called ClassAds. One file
+ * describes the job, and the other its slot.
  */
 import { readFileSync } from 'node:fs'
 import { resolve, sep } from 'node:path'
 import { readOr } from '../errors.ts'
 
-/** Returns a value by its name, in which case does not matter. Text comes without its quotes. */
+/** Returns a value by its name, which may be in upper or lower case. Text comes without its quotes. */
 export type ClassAd = (name: string) => string | undefined
 
 /** It has no values outside a job of HTCondor. */

@@ -126,8 +126,8 @@ export function detectEngine(surroundings: EngineSurroundings): Engine | undefin
 
 function pmi({ environment, isSocket: isOpen }: EngineSurroundings): Found | undefined {
   const { PMI_FD, PMI_PORT, PMI_ID, PMI_RANK, PMI_JOBID, PALS_APID } = environment
-  const isOfFlux = PMI_RANK !== undefined && environment['FLUX_JOB_SIZE'] === environment['PMI_SIZE']
-  const name = `${PMI_JOBID === undefined ? (isOfFlux ? 'flux run' : 'mpiexec') : 'srun'} (PMI)`
+  let name = PMI_JOBID === undefined ? 'mpiexec (PMI)' : 'srun (PMI)'
+  if (PMI_RANK !== undefined && environment['FLUX_JOB_SIZE'] === environment['PMI_SIZE']) name = 'flux run (PMI)'
   if (PMI_PORT !== undefined && PMI_ID !== undefined) {
     const at = { ...hostAndPort('PMI_PORT', PMI_PORT), id: PMI_ID }
     return { name, place: undefined, job: PMI_ID, patience: SOON, isLocal: false, meeting: () => ({ kind: 'pmi', at }) }

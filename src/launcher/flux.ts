@@ -18,7 +18,7 @@ export function fluxAllocation({ FLUX_ENCLOSING_ID: job }: NodeJS.ProcessEnv): A
   return { name: job ? `job ${job} of Flux` : 'this instance of Flux', hosts, launcher: 'flux', ownName: undefined }
 }
 
-/** What zmpirun needs of a resource set (RFC 20 of Flux). */
+/** The fields of a resource set that zmpirun reads (RFC 20 of Flux). */
 interface Resources {
   readonly execution: {
     /** The cores of each of some brokers. */
