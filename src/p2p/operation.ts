@@ -4,7 +4,7 @@ import { fileURLToPath } from 'node:url'
 import { MpiError, type MpiErrorCode, type MpiErrorFacts } from '../errors.ts'
 import { NativePromise } from '../globals.ts'
 import { ownFile } from '../package.ts'
-import { counted } from '../text.ts'
+import { counted, fileNameOf } from '../text.ts'
 import { ANY_SOURCE, ANY_TAG } from '../wire/types.ts'
 import type { EnvelopeCount } from './matching.ts'
 
@@ -228,7 +228,7 @@ export function captureCallSite(frames: number = FRAMES): CallSite {
 /** `ring.ts:12`, or undefined when the stack shows none of the user's files. */
 export function describeCallSite(site: CallSite | undefined): string | undefined {
   const place = placeOf(site)
-  return place && `${decodeURIComponent(place.file.split(/[/\\]/).pop() ?? place.file)}:${place.line}`
+  return place && `${fileNameOf(place.file)}:${place.line}`
 }
 
 /** True for `void world.receive()`, by which a program says that it does not need the result. */

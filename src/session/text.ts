@@ -5,6 +5,7 @@
 import { existsSync, readFileSync } from 'node:fs'
 import { isBuiltin } from 'node:module'
 import { Script, constants } from 'node:vm'
+import { fileNameOf } from '../text.ts'
 
 export interface FunctionText {
   readonly text: string
@@ -45,7 +46,7 @@ export function textOf(work: unknown, stack: string): FunctionText {
 
 /** `run() at notebook.ts:12` */
 export function placeOfRun({ file, line }: FunctionText): string {
-  return `run() at ${decodeURIComponent(file.replace(/.*[/\\]/, ''))}:${line}`
+  return `run() at ${fileNameOf(file)}:${line}`
 }
 
 /** The line where a function begins. Most stand where they are passed; others are looked for in the file. */

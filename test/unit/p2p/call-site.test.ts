@@ -69,3 +69,10 @@ describe('a call site', () => {
     expect(sites.of({ ...waiting, source: 2, tag: 5 })).to.equal(undefined)
   })
 })
+
+describe('a file with % in its name', () => {
+  for (const place of ['/work/top5%.cjs', 'file:///work/top5%25.cjs'])
+    it(`is named as its author wrote it, from ${place}`, () => {
+      expect(describeCallSite({ stack: `Error\n    at ${place}:3:1` })).to.equal('top5%.cjs:3')
+    })
+})
