@@ -6,16 +6,6 @@ export function counted(number: number, noun: string): string {
   return `${number} ${noun}${number === 1 ? '' : 's'}`
 }
 
-/** The name of a file in a stack. ES modules stand there as URLs, and others as paths, in which `%` escapes nothing. */
-export function fileNameOf(place: string): string {
-  const name = place.replace(/.*[/\\]/, '')
-  try {
-    return decodeURIComponent(name)
-  } catch {
-    return name
-  }
-}
-
 /** `0–2, 5` */
 export function rangesText(numbers: readonly number[]): string {
   const ranges: [number, number][] = []

@@ -3,6 +3,7 @@ import { dirname, join, relative } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { readOr } from '../errors.ts'
 import { installationOf } from '../package.ts'
+import { parseFrame } from '../stacks.ts'
 import type { ProcessEnd } from './agent.ts'
 
 /** A command that starts Node. A path with spaces is quoted. */
@@ -64,8 +65,8 @@ export function adviceAfterSignal(signal: NodeJS.Signals): string {
 }
 
 const FRAME = /^\s+at /
-/** A frame with a file that is not of an installed package. */
-const OWN_FRAME = /^\s+at (?:.*\()?(?:async )?((?!.*\bnode:|.*[\\/]node_modules[\\/])[^<>]+:\d+):\d+\)?(?: \{)?$/
+/** A file of Node or of an installed package, or code without a file. */
+const FOREIGN_FILE = /\bnode:|[\\/]node_modules[\\/]|[<>]/
 const FRAME_OF_NODE = /\bnode:|\(<anonymous>\)/
 /** Files of an installed zmpi, on whatever host, and of this one, whose folder may have any name. Source maps name those in src. */
 const FILE_OF_ZMPI = /\/(?:dist\/lib\/\w+|zmpi\/src)\/[\w/-]+\.[jt]s:\d/
@@ -297,8 +298,8 @@ export function adviceAfterExit(
     if (advice !== undefined) return advice
   }
   if (isException && PLACE.test(lines[0] ?? '')) return `see ${withPath(lines[0] ?? '')}`
-  const place = lines.map((line) => OWN_FRAME.exec(line)?.[1]).find((file) => file !== undefined)
-  if (isException && place !== undefined) return `see ${withPath(place)}`
+  const place = lines.map(parseFrame).find((frame) => frame !== undefined && !FOREIGN_FILE.test(frame.file))
+  if (isException && place !== undefined) return `see ${withPath(`${place.file}:${place.line}`)}`
   if (isException && PLAIN_OBJECT.test(lines[0] ?? '')) return THROW_AN_ERROR
   const [, origin] = /^\s+at .*[\\/]node_modules[\\/]((?:@[^\\/]+[\\/])?[^\\/]+)/m.exec(text) ?? []
   if (isException)

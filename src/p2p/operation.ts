@@ -4,7 +4,8 @@ import { fileURLToPath } from 'node:url'
 import { MpiError, type MpiErrorCode, type MpiErrorFacts } from '../errors.ts'
 import { NativePromise } from '../globals.ts'
 import { ownFile } from '../package.ts'
-import { counted, fileNameOf } from '../text.ts'
+import { fileNameOf, parseFrame, type StackFrame } from '../stacks.ts'
+import { counted } from '../text.ts'
 import { ANY_SOURCE, ANY_TAG } from '../wire/types.ts'
 import type { EnvelopeCount } from './matching.ts'
 
@@ -245,14 +246,12 @@ function isVoid(site: CallSite): boolean {
 }
 
 /** Where the user's own code has made a call. `file` is a path or a URL, lines and columns begin with 1. */
-function placeOf(
-  site: CallSite | undefined,
-): { readonly file: string; readonly line: number; readonly column: number } | undefined {
-  for (const frame of textOf(site).split('\n').slice(1)) {
-    const match = /(?:\(|at (?:async )?)((?:file:\/\/|\/|REPL\d|[A-Za-z]:\\)[^()]*):(\d+):(\d+)\)?$/.exec(frame.trim())
-    const file = match?.[1]
-    if (file === undefined || OWN_FILES.some((own) => file.startsWith(own))) continue
-    return { file, line: Number(match?.[2]), column: Number(match?.[3]) }
+function placeOf(site: CallSite | undefined): StackFrame | undefined {
+  for (const line of textOf(site).split('\n').slice(1)) {
+    const frame = parseFrame(line)
+    const file = frame?.file ?? ''
+    if (/^(?:file:\/\/|\/|REPL\d|[A-Za-z]:\\)/.test(file) && !OWN_FILES.some((own) => file.startsWith(own)))
+      return frame
   }
   return undefined
 }

@@ -5,7 +5,7 @@
 import { existsSync, readFileSync } from 'node:fs'
 import { isBuiltin } from 'node:module'
 import { Script, constants } from 'node:vm'
-import { fileNameOf } from '../text.ts'
+import { fileNameOf, parseFrame } from '../stacks.ts'
 
 export interface FunctionText {
   readonly text: string
@@ -39,9 +39,9 @@ export function textOf(work: unknown, stack: string): FunctionText {
     throw new TypeError(
       `work is ${work.name || 'a function'}, which is bound or built in and has no text for the ranks; legal: a function that calls it`,
     )
-  const [, file = 'run', line = '1'] = /^\s*at (?:.*\()?(.*?):(\d+):\d+\)?$/m.exec(stack) ?? []
+  const { file = 'run', line = 1 } = stack.split('\n').map(parseFrame).find(Boolean) ?? {}
   // A name of a script must have neither spaces nor quotes.
-  return { text, file: file.replaceAll(/[\s'"]/g, encodeURIComponent), line: lineOf(text, file, line) }
+  return { text, file: file.replaceAll(/[\s'"]/g, encodeURIComponent), line: lineOf(text, file, String(line)) }
 }
 
 /** `run() at notebook.ts:12` */
