@@ -71,6 +71,6 @@ export async function meet<T>(channel: Channel, result: Promise<T>): Promise<T> 
   const value = await result
   const failure = await met
   // Without the ranks that have left, this call is over.
-  if (isMpiError(failure) && failure.code === 'ERR_DEADLOCK') throw failure
+  if (isMpiError(failure) && (failure.code === 'ERR_DEADLOCK' || failure.code === 'ERR_MISMATCH')) throw failure
   return value
 }

@@ -1,6 +1,7 @@
 /** Collectives on the board that fail: by a timeout, because a rank has left, or because the ranks disagree. */
 import { expect } from 'chai'
 import { Op } from '../../src/collectives/op.ts'
+import { OPENING_CALL } from '../../src/comm/board-switch.ts'
 import type { Communicator } from '../../src/comm/communicator.ts'
 import { adopt, ADOPTING_CALLS } from '../support/adopt.ts'
 import { makeJob, type JobOptions } from '../support/job.ts'
@@ -14,6 +15,17 @@ for (const { name, open } of NETWORKS.filter((network) => network.name.startsWit
     /** Runs a program on every rank whose collectives are all on the board. */
     const met = <T>(size: number, program: Program<T>, end?: 'close' | 'abandon', options?: JobOptions): Promise<T[]> =>
       onBoard(open, size, program, end, options)
+
+    it('ranks learn of a disagreement on the call that opens the board, also if they only send in it', async () => {
+      const job = await makeJob(2, open)
+      const calls = job.ranks.map(async (comm) => {
+        for (let count = 1; count < OPENING_CALL; count++) await comm.barrier()
+        return codeOf(comm.broadcastInto(FOUR, comm.rank))
+      })
+      const codes = await Promise.all(calls)
+      await job.abandon()
+      expect(codes).to.deep.equal(['ERR_MISMATCH', 'ERR_MISMATCH'])
+    })
 
     it('a function of zmpi does not pass for a repeated duplicate()', async () => {
       const job = await makeJob(2, open)
