@@ -1,6 +1,6 @@
 import { expect } from 'chai'
 import { Random } from '../support/random.ts'
-import { runCareless, runSurvivors } from './collective-jobs.ts'
+import { runCareless, runSession, runSurvivors } from './collective-jobs.ts'
 import { generate } from './generate.ts'
 import { MEMORY_LENGTHS, runOverMemory } from './over-memory.ts'
 import { PROCESS_LENGTHS, runOverProcesses } from './over-processes.ts'
@@ -65,5 +65,14 @@ describe('random collective calls take overlapping arrays, and a disagreement is
   for (let seed = 1; seed <= 8; seed++)
     it(`with the calls of seed ${seed}`, async () => {
       expect(await runCareless(seed), `npm run chaos -- --over careless --seed ${seed}`).to.equal(undefined)
+    })
+})
+
+describe('a session goes on after errors at random moments @more', function () {
+  this.timeout(120_000)
+
+  for (let seed = 1; seed <= 3; seed++)
+    it(`with the calls of seed ${seed}`, async () => {
+      expect(await runSession(seed), `npm run chaos -- --over session --seed ${seed}`).to.equal(undefined)
     })
 })

@@ -12,11 +12,19 @@ const WAYS = [
   ['--launcher', 'local', '--host', 'one:2,other:5', '--interface', 'lo'],
 ] as const
 
-/** Returns what went wrong, or undefined. The seed also chooses 3 to 7 ranks, and the way of their messages. */
-async function run(name: string, seed: number, isWell: (result: RunResult) => boolean): Promise<string | undefined> {
+/**
+ * Returns what went wrong, or undefined.
+ * @param options of zmpirun. By default, the seed chooses 3 to 7 ranks, and the way of their messages
+ */
+async function run(
+  name: string,
+  seed: number,
+  isWell: (result: RunResult) => boolean,
+  options = ['-n', String(3 + (seed % 5)), ...(WAYS[seed % WAYS.length] ?? [])],
+): Promise<string | undefined> {
   const cwd = mkdtempSync(join(tmpdir(), 'zmpi-chaos-'))
   const program = fileURLToPath(new URL(name, import.meta.url))
-  const words = ['-n', String(3 + (seed % 5)), ...(WAYS[seed % WAYS.length] ?? []), program, String(seed)]
+  const words = [...options, program, String(seed)]
   try {
     writeFileSync(join(cwd, 'lines.txt'), 'one line\n')
     const result = await zmpirun(words, { cwd, timeout: 100_000 })
@@ -28,8 +36,15 @@ async function run(name: string, seed: number, isWell: (result: RunResult) => bo
   }
 }
 
+const saysWell = ({ code, stdout }: RunResult): boolean => code === 0 && /^(\[\d\] )?well\n$/.test(stdout)
+
 export function runSurvivors(seed: number): Promise<string | undefined> {
-  return run('survivor-program.js', seed, ({ code, stdout }) => code === 0 && /^(\[\d\] )?well\n$/.test(stdout))
+  return run('survivor-program.js', seed, saysWell)
+}
+
+/** The program starts its ranks itself. */
+export function runSession(seed: number): Promise<string | undefined> {
+  return run('session-program.js', seed, saysWell, ['-n', '1'])
 }
 
 const REPORTS = [

@@ -2,7 +2,7 @@
 import { randomInt } from 'node:crypto'
 import { parseArgs } from 'node:util'
 import { Random } from '../support/random.ts'
-import { runCareless, runSurvivors } from './collective-jobs.ts'
+import { runCareless, runSession, runSurvivors } from './collective-jobs.ts'
 import { generate } from './generate.ts'
 import { runInterrupted } from './interruptions.ts'
 import { MEMORY_LENGTHS, runOverMemory, type Report } from './over-memory.ts'
@@ -20,6 +20,7 @@ const USAGE = `npm run chaos -- [options]
                   pool: random calls and maps on pools with random settings
                   survivors: random collective calls, while a rank dies and the others go on
                   careless: collective calls whose arrays overlap, and ranks that disagree on one
+                  session: calls of a session in which a rank throws while the others communicate
   --program N     only the program of this seed, as a failure names it
   --repeats N     so many times (1)
   --show          prints the program
@@ -92,6 +93,7 @@ const SERIES = {
   pool: { runJob: runPool, success: 'pools have kept their promises' },
   survivors: { runJob: runSurvivors, success: 'jobs have ended all their collective calls' },
   careless: { runJob: runCareless, success: 'jobs have named their disagreement, and had no wrong result' },
+  session: { runJob: runSession, success: 'sessions have gone on after each error' },
 }
 
 async function runSeries(name: keyof typeof SERIES, first: number, minutes: number): Promise<boolean> {
