@@ -1,11 +1,10 @@
 /** The algorithms as the simulator runs them, each with the formula for powers of two beyond what can be run. */
 import { allgatherInto } from '../../src/collectives/allgather.ts'
+import { allreduceBlocks, reduceScatterLinear } from '../../src/collectives/reduce-in-place.ts'
 import {
-  allreduceBlocks,
   allreduceLinear,
   allreduceRecursiveDoubling,
   reduceBinomial,
-  reduceScatterLinear,
   scanRecursiveDoubling,
   type Combine,
 } from '../../src/collectives/reduce.ts'

@@ -9,6 +9,7 @@
 import { checkArray, type TypedArray } from '../wire/types.ts'
 import { allgather, allgatherBlocks, checkBlocks } from './allgather.ts'
 import { checkRows, place } from './arguments.ts'
+import { assign } from './array.ts'
 import { barrier } from './barrier.ts'
 import { balanced, blockOf, blocksOf, type Cut } from './blocks.ts'
 import { broadcastInto, broadcastOwn } from './broadcast.ts'
@@ -16,7 +17,8 @@ import { copyValue, unprepared, prepareOrCopy, type Channel } from './channel.ts
 import { gather } from './gather.ts'
 import type { Op } from './op.ts'
 import { othersOf } from './patterns.ts'
-import { allreduce, allreduceInto, foldArrivals, reduceScatterLinear, type FoldInPlace } from './reduce.ts'
+import { foldArrivals, isLong, reduceInPieces, reduceScatterLinear } from './reduce-in-place.ts'
+import { allreduce, allreduceInto, type FoldInPlace } from './reduce.ts'
 
 /** Some ranks of a channel, as a channel of their own. Their ranks are their places in the list. */
 class Subchannel implements Channel {
@@ -120,6 +122,10 @@ export function collectivesByHosts(numbers: readonly number[]) {
 
     allgatherInto(channel: Channel, target: TypedArray, value: TypedArray, cut?: Cut): Promise<void> {
       const blocks = checkBlocks(channel, target, value, cut)
+      if (blocks.reduce((sum, { byteLength }) => sum + byteLength, 0) >= channel.size * RELAYED_BYTES) {
+        assign(blocks[channel.rank] as TypedArray, value)
+        return relayBlocks(channel, hosts.groups, blocks)
+      }
       return collect(hosts.partsOf(channel), value).then((values) => {
         for (const [rank, block] of blocks.entries()) place(block, values[rank], 'allgatherInto')
       })
@@ -148,11 +154,9 @@ function foldByHosts(hosts: Hosts): FoldInPlace | undefined {
       await allreduceInto(new Subchannel(channel, others), blockOf(work, partition, local.rank), op)
       return allgatherBlocks(local, blocksOf(work, partition))
     }
-    if (leaders === undefined) {
-      await local.send(work, 0)
-      return local.receiveInto(work, 0)
-    }
-    await foldArrivals(local, work, kernel)
+    if (isLong(work)) await reduceInPieces(local, work, kernel, 0)
+    else await (leaders === undefined ? local.send(work, 0) : foldArrivals(local, work, kernel))
+    if (leaders === undefined) return local.receiveInto(work, 0)
     await allreduceInto(leaders, work, op)
     await Promise.all(othersOf(local).map((rank) => local.send(work, rank)))
   }
@@ -183,4 +187,36 @@ async function collect<T>({ groups, local, leader, leaders }: HostGroups, value:
   for (const [host, group] of groups.entries())
     for (const [index, rank] of group.entries()) result[rank] = all[host]?.[index] as T
   return result
+}
+
+/** From this mean length of a block on, a message for each block costs less than the copies of `collect`. */
+const RELAYED_BYTES = 32 * 1024
+
+/**
+ * Allgather in place, without leaders. Each rank sends its block to one rank of each other host, which passes it on within that host.
+ *
+ * 2 steps; each rank receives p − 1 messages.
+ */
+async function relayBlocks(
+  channel: Channel,
+  groups: readonly (readonly number[])[],
+  blocks: readonly TypedArray[],
+): Promise<void> {
+  const { rank } = channel
+  const here = groups.find((group) => group.includes(rank)) as number[]
+  /** The rank of a host that first has the block of the `index`th rank of any host. */
+  const relayOf = (group: readonly number[], index: number): number => group[index % group.length] as number
+  const routes = groups.flatMap((group) =>
+    group.map((owner, index) => ({ owner, relay: relayOf(here, index), block: blocks[owner] as TypedArray })),
+  )
+  const sends = groups
+    .filter((group) => group !== here)
+    .map((group) => channel.send(blocks[rank], relayOf(group, here.indexOf(rank))))
+  const incoming = routes.filter(({ owner, relay }) => relay === rank && owner !== rank)
+  await Promise.all(incoming.map(({ owner, block }) => channel.receiveInto(block, owner)))
+  const neighbours = here.filter((other) => other !== rank)
+  const passed = routes.flatMap(({ relay, block }) =>
+    relay === rank ? neighbours.map((other) => channel.send(block, other)) : channel.receiveInto(block, relay),
+  )
+  await Promise.all([...sends, ...passed])
 }

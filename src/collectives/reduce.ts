@@ -7,15 +7,23 @@
 import { MpiError } from '../errors.ts'
 import { unboxed } from '../unboxed.ts'
 import { checkArray, isTypedArray, type TypedArray } from '../wire/types.ts'
-import { allgatherBlocks } from './allgather.ts'
 import { checkCut, checkOp, checkPartition, place } from './arguments.ts'
-import { assign, copyOf, describeValue, sameType, slice } from './array.ts'
-import { balanced, blockOf, blocksOf, piecesOf, type Cut, type Partition } from './blocks.ts'
+import { assign, copyOf, describeValue, sameType } from './array.ts'
+import { blockOf, blocksOf, piecesOf, type Cut, type Partition } from './blocks.ts'
 import { SENT, boardFor, both, exchange, copyValue, unprepared, prepareOrCopy, type Channel } from './channel.ts'
 import { foldInOrder, handOverOf, swapOf } from './fold-order.ts'
 import type { Kernel } from './kernels.ts'
 import { agreementOf, applyOp, describeOp, isBuiltIn, kernelFor, operandOf, type AnyOp, type Op } from './op.ts'
-import { dissemination, othersOf, swapWithAll } from './patterns.ts'
+import { dissemination, swapWithAll } from './patterns.ts'
+import {
+  allreduceBlocks,
+  allreduceLinearInto,
+  allreducePair,
+  isLong,
+  reduceBinomialInto,
+  reduceInPieces,
+  reduceScatterLinear,
+} from './reduce-in-place.ts'
 import { foldShared } from './reduce-on-board.ts'
 import { sendToAll } from './scatter.ts'
 import { UNKNOWN, select } from './select.ts'
@@ -72,7 +80,10 @@ function foldValue<T>(
   const foldHere = isTypedArray(array) ? inPlace(channel, array, op, root, byMessages) : undefined
   if (foldHere === undefined) return foldByMessages(channel, operand, op, root)
   const getsResult = root === undefined || root === channel.rank
-  const work = (array === operand && getsResult ? copyOf(operand as TypedArray) : array) as TypedArray
+  // The caller may change its value after a call by messages, and `reduceInPieces` reads it later.
+  const isCopied =
+    array === operand && (getsResult || (isLong(array as TypedArray) && boardFor(channel, 'reduce') === undefined))
+  const work = (isCopied ? copyOf(operand as TypedArray) : array) as TypedArray
   return foldHere(work).then(() =>
     getsResult ? ((array === operand ? work : unboxed(work[0] as number)) as T) : undefined,
   )
@@ -113,7 +124,10 @@ function inPlace(
   if (board !== undefined) return (work) => foldShared(channel, board, work, kernel, root)
   // A single number travels more quickly as a value.
   if (root !== undefined && array.length === 1) return undefined
-  if (root !== undefined) return (work) => reduceBinomialInto(channel, work, vectorKernel(kernel, work), root)
+  if (root !== undefined) {
+    const toRoot = isLong(array) ? reduceInPieces : reduceBinomialInto
+    return (work) => toRoot(channel, work, vectorKernel(kernel, work), root)
+  }
   const foldHere = byMessages ?? foldFor(channel, array.byteLength)
   if (foldHere === undefined) return undefined
   const combine = vectorKernel(kernel, array)
@@ -164,12 +178,6 @@ export async function allreduceLinear(channel: Channel, value: unknown, combine:
   return foldInOrder(await swapWithAll(channel, value), combine)
 }
 
-/** The same in place. */
-function allreduceLinearInto(channel: Channel, target: TypedArray, kernel: Kernel): Promise<void> {
-  const sends = othersOf(channel).map((peer) => channel.send(target, peer))
-  return foldArrivals(channel, target, kernel, sends)
-}
-
 /**
  * Recursive doubling allreduce: in round k the ranks of neighbouring runs of 2^k ranks exchange their partial results, so
  * that after it each holds the fold of both runs.
@@ -202,43 +210,6 @@ export async function allreduceRecursiveDoubling(
   return partial
 }
 
-/** Bytes of a piece. All transports send so many at once. */
-const PIECE_BYTES = 96 * 1024
-/** So many pieces are under way at once, so that some are folded while others travel, also to far hosts. */
-const UNDER_WAY = 16
-
-/** Recursive doubling of two ranks, in place: each sends its array to the other one, piece by piece, and folds both. 1 step of n bytes. */
-async function allreducePair(channel: Channel, target: TypedArray, kernel: Kernel): Promise<void> {
-  const { rank, scratch } = channel
-  const pieces = piecesOf(target, PIECE_BYTES)
-  const { length } = pieces[0] as TypedArray
-  const count = Math.min(pieces.length, UNDER_WAY)
-  const memory = scratch.take(target, count * length)
-  let next = 0
-  const exchangeSome = async (start: number): Promise<void> => {
-    for (let own = pieces[next++]; own !== undefined; own = pieces[next++]) {
-      const other = slice(memory, start, own.length)
-      await both(channel.send(own, 1 - rank), channel.receiveInto(other, 1 - rank))
-      if (rank === 0) kernel(own, other, own)
-      else kernel(other, own, own)
-    }
-  }
-  if (count === 1) await exchangeSome(0)
-  else await Promise.all(Array.from({ length: count }, (_, index) => exchangeSome(index * length)))
-  scratch.give(memory)
-}
-
-/**
- * Allreduce by blocks: each rank folds one block of the array for all, and the ranks collect the blocks.
- *
- * For large arrays. 2 steps on few ranks; each rank sends 2·n·(p − 1)/p bytes, the least possible.
- */
-export async function allreduceBlocks(channel: Channel, target: TypedArray, kernel: Kernel): Promise<void> {
-  const partition = balanced(target.length, channel.size)
-  await reduceScatterLinear(channel, target, kernel, partition)
-  await allgatherBlocks(channel, blocksOf(target, partition))
-}
-
 /**
  * Binomial tree reduce: in round k one rank of each run of 2^k ranks holds the run's result, and hands it to one of the
  * neighbouring run. That is the root in its own run, and the first rank in all others.
@@ -252,30 +223,6 @@ export async function reduceBinomial(channel: Channel, own: unknown, combine: Co
   for (const source of sources) partial = combineWith(combine, partial, rank, await channel.receive(source), source)
   if (destination !== undefined) await channel.send(partial, destination)
   return partial
-}
-
-/** The same for arrays, without a new one for each step. Only the root writes `work`, once it has all operands. */
-async function reduceBinomialInto(channel: Channel, work: TypedArray, kernel: Kernel, root: number): Promise<void> {
-  const { rank, size, scratch } = channel
-  const { sources, destination } = handOverOf(rank, size, root)
-  const { length } = work
-  // A leaf receives nothing, and a root with one source has no partial result. So one array is enough for them.
-  const arrays = Math.min(2, sources.length + (rank === root ? 0 : 1))
-  const memory = scratch.take(work, arrays * length)
-  const own = slice(memory, 0, length)
-  const received = slice(memory, (arrays - 1) * length, length)
-  // The caller may change its value after the call. On the root, `work` is a copy or the target.
-  let partial = rank === root ? work : own
-  if (rank !== root) assign(own, work)
-  for (const source of sources) {
-    await channel.receiveInto(received, source)
-    const result = rank === root && source === sources.at(-1) ? work : own
-    if (source < rank) kernel(received, partial, result)
-    else kernel(partial, received, result)
-    partial = result
-  }
-  if (destination !== undefined) await channel.send(partial, destination)
-  scratch.give(memory)
 }
 
 /** Resolves with block `rank` of the fold of all arrays, cut as `cut` says, or balanced. */
@@ -316,47 +263,6 @@ function blocksOrFailure(result: unknown, value: TypedArray, op: AnyOp, partitio
   return partition.counts.map(() => failure)
 }
 
-/**
- * Linear reduce-scatter: every rank sends each other one its block of the array, and folds the blocks that it gets.
- *
- * For large blocks, or few ranks. 1 step; each rank sends n·(p − 1)/p bytes in p − 1 messages.
- *
- * At first, `own` holds the block of this rank as it is in the rank's array; at the end, the reduced one. Nothing else is changed.
- */
-export async function reduceScatterLinear(
-  channel: Channel,
-  array: TypedArray,
-  kernel: Kernel,
-  partition: Partition,
-  own: TypedArray = blockOf(array, partition, channel.rank),
-): Promise<void> {
-  const sends = othersOf(channel).map((peer) => channel.send(blockOf(array, partition, peer), peer))
-  await foldArrivals(channel, own, kernel, sends)
-}
-
-/** Receives an array from each other rank, and folds them and `own`, which becomes the result once `sends` have left. */
-export async function foldArrivals(
-  channel: Channel,
-  own: TypedArray,
-  kernel: Kernel,
-  sends: readonly Promise<void>[] = [],
-): Promise<void> {
-  const { rank, size, scratch } = channel
-  const { length } = own
-  const memory = scratch.take(own, length * (size - 1))
-  const parts = Array.from({ length: size }, (_, peer) =>
-    peer === rank ? own : slice(memory, length * (peer < rank ? peer : peer - 1), length),
-  )
-  const receives = othersOf(channel).map((peer) => channel.receiveInto(parts[peer] as TypedArray, peer))
-  await Promise.all([...sends, ...receives])
-  const result = foldInOrder(parts, (lower, higher) => {
-    kernel(lower, higher, lower)
-    return lower
-  })
-  if (result !== own) assign(own, result)
-  scratch.give(memory)
-}
-
 /** Resolves on rank r with the fold of the values of ranks 0 … r. */
 export function scan<T>(channel: Channel, value: T, op: Op<T>): Promise<T> {
   return runScan(channel, value, op, 'scan')
@@ -371,10 +277,20 @@ export function exclusiveScan<T>(channel: Channel, value: T, op: Op<T>): Promise
 function runScan<T>(channel: Channel, value: T, op: Op<T>, operation: string): Promise<T> {
   checkOp(op)
   const own = copyValue(channel, operandOf(op, value))
-  const combine = combineInPlace(op, own) ?? combineBy(channel, op)
-  return scanRecursiveDoubling(channel, own, combine).then((result) =>
+  const byElements = combineInPlace(op, own)
+  if (byElements !== undefined) return scanInPieces(channel, own as TypedArray, byElements) as Promise<T>
+  return scanRecursiveDoubling(channel, own, combineBy(channel, op)).then((result) =>
     settle(channel, result, !isBuiltIn(op), operation),
   ) as Promise<T>
+}
+
+/** A scan makes several copies of so many bytes. With fewer, the round trips to far hosts would count. */
+const SCAN_BYTES = 16 * 1024 * 1024
+
+/** @param combine puts its result into the higher operand, so each piece becomes its own result */
+async function scanInPieces(channel: Channel, work: TypedArray, combine: Combine): Promise<TypedArray> {
+  for (const piece of piecesOf(work, SCAN_BYTES)) await scanRecursiveDoubling(channel, piece, combine)
+  return work
 }
 
 /** Each rank gets the result of the rank before. */

@@ -4,6 +4,7 @@
  */
 import { expect } from 'chai'
 import { flood, jobs, repeated, retained, type Flood, type Line } from '../../bench/bounds/cases.ts'
+import { program, zmpirun } from '../support/zmpirun.ts'
 
 function expectWithin(lines: readonly Line[]): void {
   expect(lines).not.to.have.length(0)
@@ -34,6 +35,20 @@ describe('bounds @more', function () {
       expectWithin(await retained(4 << 20, transport))
     })
   }
+
+  const collectives = [
+    ['reduceInto', 'one:2,other:2', 100],
+    ['allreduceInto', 'one:4', 100],
+    ['allreduceInto', 'one:2,other:1', 100],
+    ['allgatherInto', 'one:2,other:2', 256],
+    ['scan', 'one:4', 750],
+  ] as const
+  for (const [name, hosts, most] of collectives)
+    it(`hold for ${name} of 256 MiB on ${hosts}`, async () => {
+      const words = ['--launcher', 'local', '--host', hosts, '--interface', 'lo', '--no-label', '-x', 'ZMPI_BUFFER=0']
+      const { stdout, stderr } = await zmpirun([...words, program('long-collective.mjs'), name], { timeout: 120_000 })
+      expect(Number.parseInt(stdout), stderr).to.be.at.most(most)
+    })
 
   it('D10 hold for memory and descriptors after many operations', async () => {
     expectWithin(await repeated('operations', 40_000, 2, 'auto'))

@@ -55,6 +55,8 @@ const CALLS: Readonly<Record<string, (comm: Communicator, length: number) => Pro
 
 /** More than the credit. The jobs have no buffer, so a send of such an array waits for its receiver. */
 const LONG = 40_000
+/** These calls take other ways for arrays of such a length. */
+const LONGEST: Readonly<Record<string, number>> = { reduce: 1_500_000, allreduce: 2_500_000, allgatherInto: LONG }
 const TIGHT = { windowBytes: 1 << 17, budgetBytes: 0 }
 
 function kill(job: TestJob, victim: number): void {
@@ -129,6 +131,13 @@ for (const { name: network, open } of NETWORKS)
         it(`${name} does so on several hosts`, async () => {
           const options = { hosts: [0, 0, 0, 1, 1, 2, 2] }
           for (const victim of ranks(7)) await check(open, (comm) => call(comm, 3), { size: 7, victim, options })
+        })
+      const longest = LONGEST[name]
+      if (network === 'shared memory' && longest !== undefined)
+        it(`${name} does so between the pieces of a long array @more`, async () => {
+          for (const options of [{}, { hosts: [0, 0, 1, 1] }])
+            for (const [victim, turns] of [undefined, 3, 6].entries())
+              await check(open, (comm) => call(comm, longest), { size: 4, victim, turns, options })
         })
       if (network === 'shared memory')
         for (const [when, prepare] of Object.entries({ 'while the board opens': untilOpening, 'on the board': adopt }))

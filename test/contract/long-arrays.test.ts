@@ -1,0 +1,98 @@
+/** Collectives cut long arrays into pieces. The results have the same bits as those of short ones. */
+import { expect } from 'chai'
+import { Op } from '../../src/collectives/op.ts'
+import type { Communicator } from '../../src/comm/communicator.ts'
+import { makeJob, type JobOptions } from '../support/job.ts'
+import { NETWORKS, type OpenNetwork } from '../support/networks.ts'
+import { ranks } from '../support/oracle.ts'
+
+/** 18 MiB and an element, which is so short a piece that it overtakes the others. */
+const LENGTH = 18 * 2 ** 17 + 1
+/** The elements of a long array repeat those of a short one. No piece has a multiple of this length. */
+const PERIOD = 1009
+
+const shortOf = (rank: number): Float64Array => Float64Array.from({ length: PERIOD }, (_, i) => 0.1 ** rank / (i + 1))
+
+function repeat(short: Float64Array, length = LENGTH): Float64Array {
+  const long = new Float64Array(length)
+  for (let at = 0; at < length; at += PERIOD) long.set(short.subarray(0, length - at), at)
+  return long
+}
+
+function expectRepeated(what: string, long: Float64Array | undefined, short: Float64Array, start = 0): void {
+  let wrong = long === undefined ? 1 : 0
+  for (let i = 0; i < (long?.length ?? 0); i++) if (long?.[i] !== short[(start + i) % PERIOD]) wrong++
+  expect(wrong, `wrong elements of ${what}`).to.equal(0)
+}
+
+async function reduceAll(comm: Communicator): Promise<void> {
+  const { rank, size } = comm
+  const own = shortOf(rank)
+  const sum = await comm.allreduce(own, Op.sum)
+  const value = repeat(own)
+  expectRepeated('allreduce', await comm.allreduce(value, Op.sum), sum)
+  expectRepeated('scan', await comm.scan(value, Op.sum), await comm.scan(own, Op.sum))
+
+  // Rank 0 has no element, unless it is the last one, which has nearly all.
+  const counts = ranks(size).map((other) => (other < size - 1 ? other : LENGTH - (other * (other - 1)) / 2))
+  const block = await comm.reduceScatter(value, Op.sum, { counts })
+  expect(block.length).to.equal(counts[rank])
+  expectRepeated('reduceScatter', block, sum, (rank * (rank - 1)) / 2)
+
+  const changed = value.slice()
+  const reduced = comm.reduce(changed, Op.sum)
+  changed.fill(NaN)
+  if (rank === 0) expectRepeated('reduce', await reduced, sum)
+  else expect(await reduced).to.equal(undefined)
+
+  await comm.reduceInto(value, Op.sum, size - 1)
+  expectRepeated('reduceInto', value, rank === size - 1 ? sum : own)
+}
+
+/** The blocks have other lengths, gaps, and the reverse order. The value of each rank lies in the block of another one. */
+async function gatherAll(comm: Communicator): Promise<void> {
+  const { rank, size } = comm
+  const most = 10_000 * size
+  const counts = ranks(size).map((other) => 10_000 * other)
+  const displacements = ranks(size).map((other) => most * (size - 1 - other))
+  const target = new Float64Array(most * size)
+  target.set(repeat(shortOf(rank), counts[rank]))
+  await comm.allgatherInto(target, target.subarray(0, counts[rank]), { counts, displacements })
+  for (const [other, start] of displacements.entries()) {
+    const end = start + (counts[other] as number)
+    expectRepeated(`block ${other}`, target.subarray(start, end), shortOf(other))
+    expectRepeated(`the gap behind block ${other}`, target.subarray(end, start + most), new Float64Array(PERIOD))
+  }
+}
+
+async function run(
+  size: number,
+  open: OpenNetwork,
+  program: (comm: Communicator) => Promise<void>,
+  options?: JobOptions,
+): Promise<void> {
+  const job = await makeJob(size, open, options)
+  try {
+    await Promise.all(job.ranks.map(program))
+  } finally {
+    await job.abandon()
+  }
+}
+
+const PLACEMENTS = [
+  [0, 0, 1, 1],
+  [0, 0, 1],
+  [0, 1, 0, 2, 1, 0],
+]
+
+for (const { name, open } of NETWORKS)
+  describe(`long arrays: ${name} @more`, function () {
+    this.timeout(120_000)
+    const isQuick = name === 'shared memory'
+    for (const size of isQuick ? [1, 2, 3, 4, 5, 6, 7, 8, 9] : [4])
+      it(`are reduced on ${size} ranks`, () => run(size, open, reduceAll))
+    for (const hosts of PLACEMENTS) {
+      if (isQuick) it(`are reduced on the hosts ${hosts.join()}`, () => run(hosts.length, open, reduceAll, { hosts }))
+      it(`are gathered on the hosts ${hosts.join()}`, () => run(hosts.length, open, gatherAll, { hosts }))
+    }
+  })
