@@ -4,12 +4,13 @@
  *
  * Each host has a leader. A call first collects within each host, then the leaders exchange what they have, and at last each
  * leader hands out the result within its host. So the network carries each value once to each host, however the ranks are
- * placed. Each part of a call is a collective of its own, among some of the ranks.
+ * placed. Each part of a call is a collective of its own, among some of the ranks. Long arrays would keep the leaders
+ * busy, so allreduce and allgather share that work among all ranks of a host.
  */
-import { checkArray, type TypedArray } from '../wire/types.ts'
+import { checkArray, isTypedArray, type TypedArray } from '../wire/types.ts'
 import { allgather, allgatherBlocks, checkBlocks } from './allgather.ts'
 import { checkRows, place } from './arguments.ts'
-import { assign } from './array.ts'
+import { allocateLike, assign } from './array.ts'
 import { barrier } from './barrier.ts'
 import { balanced, blockOf, blocksOf, type Cut } from './blocks.ts'
 import { broadcastInto, broadcastOwn } from './broadcast.ts'
@@ -117,7 +118,7 @@ export function collectivesByHosts(numbers: readonly number[]) {
 
     allgather<T>(channel: Channel, value: T, cut?: Cut): Promise<T[]> {
       checkRows(cut, value)
-      return collect(hosts.partsOf(channel), copyValue(channel, value))
+      return collectOrRelay(channel, hosts.partsOf(channel), copyValue(channel, value)) as Promise<T[]>
     },
 
     allgatherInto(channel: Channel, target: TypedArray, value: TypedArray, cut?: Cut): Promise<void> {
@@ -189,6 +190,33 @@ async function collect<T>({ groups, local, leader, leaders }: HostGroups, value:
   return result
 }
 
+/** From this length on, an array of `allgather` is worth the further steps of `relayBlocks`. */
+const DESCRIBED_BYTES = 1024 * 1024
+const LENGTH = 'zmpi:length'
+
+/** Travels in place of a long array. `like` is an empty one of its type. */
+interface ArrayDescription {
+  readonly [LENGTH]: number
+  readonly like: TypedArray
+}
+
+function isDescription(value: unknown): value is ArrayDescription {
+  return typeof value === 'object' && value !== null && LENGTH in value
+}
+
+/** Only its owner knows that a value is a long array. So the ranks first collect its description with the other values. */
+async function collectOrRelay(channel: Channel, parts: HostGroups, own: unknown): Promise<unknown[]> {
+  const isDescribed = isTypedArray(own) && own.byteLength >= DESCRIBED_BYTES
+  const values = await collect(parts, isDescribed ? { [LENGTH]: own.length, like: allocateLike(own, 0) } : own)
+  if (!values.some(isDescription)) return values
+  const blocks = values.map((value, rank) => {
+    if (!isDescription(value)) return undefined
+    return rank === channel.rank ? (own as TypedArray) : allocateLike(value.like, value[LENGTH])
+  })
+  await relayBlocks(channel, parts.groups, blocks)
+  return values.map((value, rank) => blocks[rank] ?? value)
+}
+
 /** From this mean length of a block on, a message for each block costs less than the copies of `collect`. */
 const RELAYED_BYTES = 32 * 1024
 
@@ -196,21 +224,26 @@ const RELAYED_BYTES = 32 * 1024
  * Allgather in place, without leaders. Each rank sends its block to one rank of each other host, which passes it on within that host.
  *
  * 2 steps; each rank receives p − 1 messages.
+ *
+ * @param blocks undefined for a rank that sends none
  */
 async function relayBlocks(
   channel: Channel,
   groups: readonly (readonly number[])[],
-  blocks: readonly TypedArray[],
+  blocks: readonly (TypedArray | undefined)[],
 ): Promise<void> {
   const { rank } = channel
   const here = groups.find((group) => group.includes(rank)) as number[]
   /** The rank of a host that first has the block of the `index`th rank of any host. */
   const relayOf = (group: readonly number[], index: number): number => group[index % group.length] as number
   const routes = groups.flatMap((group) =>
-    group.map((owner, index) => ({ owner, relay: relayOf(here, index), block: blocks[owner] as TypedArray })),
+    group.flatMap((owner, index) => {
+      const block = blocks[owner]
+      return block === undefined ? [] : { owner, relay: relayOf(here, index), block }
+    }),
   )
   const sends = groups
-    .filter((group) => group !== here)
+    .filter((group) => group !== here && blocks[rank] !== undefined)
     .map((group) => channel.send(blocks[rank], relayOf(group, here.indexOf(rank))))
   const incoming = routes.filter(({ owner, relay }) => relay === rank && owner !== rank)
   await Promise.all(incoming.map(({ owner, block }) => channel.receiveInto(block, owner)))

@@ -41,6 +41,7 @@ describe('bounds @more', function () {
     ['allreduceInto', 'one:4', 100],
     ['allreduceInto', 'one:2,other:1', 100],
     ['allgatherInto', 'one:2,other:2', 256],
+    ['allgather', 'one:2,other:2', 512],
     ['scan', 'one:4', 750],
   ] as const
   for (const [name, hosts, most] of collectives)

@@ -1,5 +1,6 @@
 /** Collectives cut long arrays into pieces. The results have the same bits as those of short ones. */
 import { expect } from 'chai'
+import { isDeepStrictEqual } from 'node:util'
 import { Op } from '../../src/collectives/op.ts'
 import type { Communicator } from '../../src/comm/communicator.ts'
 import { makeJob, type JobOptions } from '../support/job.ts'
@@ -65,6 +66,16 @@ async function gatherAll(comm: Communicator): Promise<void> {
   }
 }
 
+/** Only some of the values are long arrays. */
+async function gatherValues(comm: Communicator): Promise<void> {
+  const valueOf = (rank: number): unknown =>
+    [repeat(shortOf(rank), 150_000), [new Int8Array(0), 7], Buffer.alloc(2 ** 20, rank), undefined][rank % 4]
+  const own = valueOf(comm.rank)
+  const all = comm.allgather(own)
+  if (own instanceof Float64Array) own.fill(NaN)
+  expect(isDeepStrictEqual(await all, ranks(comm.size).map(valueOf))).to.equal(true)
+}
+
 async function run(
   size: number,
   open: OpenNetwork,
@@ -94,5 +105,7 @@ for (const { name, open } of NETWORKS)
     for (const hosts of PLACEMENTS) {
       if (isQuick) it(`are reduced on the hosts ${hosts.join()}`, () => run(hosts.length, open, reduceAll, { hosts }))
       it(`are gathered on the hosts ${hosts.join()}`, () => run(hosts.length, open, gatherAll, { hosts }))
+      it(`are gathered among other values on the hosts ${hosts.join()}`, () =>
+        run(hosts.length, open, gatherValues, { hosts }))
     }
   })
