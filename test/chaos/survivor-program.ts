@@ -105,7 +105,7 @@ function choose(): readonly [name: string, call: Call, repeats: number] {
   if (random.chance(0.4)) return [...random.pick(Object.entries(OTHER_CALLS)), random.pick([1, 1, 3])]
   const [name, { call, result }] = random.pick(Object.entries(COLLECTIVES))
   // Some collectives of the table turn their input into a plain array, which is slow.
-  const longest = /reduceInto$/.test(name) ? 3_500_000 : /Into$|^allreduce$|^broadcast$/.test(name) ? 300_000 : 7
+  const longest = name.endsWith('reduceInto') ? 3_500_000 : /Into$|^allreduce$|^broadcast$/.test(name) ? 300_000 : 7
   const length = random.pick([1, 3, 1000, 20_000, longest])
   const details = { name, root: random.below(world.size), length, makes: [], colors: [], keys: [] }
   const check: Call = async (comm, step) => {
