@@ -3,7 +3,7 @@ import { runOnBoard, type Board } from './board.ts'
 import { boardFor, both, type Channel } from './channel.ts'
 import { dissemination } from './patterns.ts'
 
-const NOTHING = new Uint8Array(0)
+export const NOTHING = new Uint8Array(0)
 
 export function barrier(channel: Channel): Promise<void> {
   const board = boardFor(channel, 'barrier')
@@ -18,9 +18,14 @@ export function barrier(channel: Channel): Promise<void> {
  *
  * After round k each rank knows that the 2^(k+1) − 1 ranks behind it have entered. Any number of ranks.
  * ⌈log₂ p⌉ steps; each rank sends ⌈log₂ p⌉ empty messages.
+ *
+ * @param rounds if the barrier fails, this iterator keeps those that have not begun
  */
-export async function barrierDissemination(channel: Channel): Promise<void> {
-  for (const { destination, source } of dissemination(channel.rank, channel.size))
+export async function barrierDissemination(
+  channel: Channel,
+  rounds = dissemination(channel.rank, channel.size).values(),
+): Promise<void> {
+  for (const { destination, source } of rounds)
     await both(channel.send(NOTHING, destination), channel.receiveInto(NOTHING, source))
 }
 

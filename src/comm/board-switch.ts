@@ -5,8 +5,9 @@
  * at the next call they know whether each rank can use the board. If a program begins that call earlier, the first rank that does
  * decides for all (see `adopts` in `board.ts`). If the ranks stay with messages, they try again after twice as many calls.
  */
-import { barrierDissemination } from '../collectives/barrier.ts'
+import { barrierDissemination, NOTHING } from '../collectives/barrier.ts'
 import type { Channel } from '../collectives/channel.ts'
+import { dissemination } from '../collectives/patterns.ts'
 import type { Operation } from '../collectives/signature.ts'
 import { isMpiError } from '../errors.ts'
 import type { BoardCollectives } from '../p2p/board-collectives.ts'
@@ -64,13 +65,23 @@ export class BoardSwitch {
   }
 }
 
+interface MeetingChannel extends Channel {
+  /** Another channel for the same call. Its `timeout` and `signal` do not apply there. */
+  withoutLimits(): Channel
+}
+
 /** The result of a call, once all ranks have made it. If the call fails, it does so at once, but this rank still meets the others. */
-export async function meet<T>(channel: Channel, result: Promise<T>): Promise<T> {
-  const meeting = (): Promise<unknown> => barrierDissemination(channel).catch((error: unknown) => error)
+export async function meet<T>(channel: MeetingChannel, result: Promise<T>): Promise<T> {
+  const rounds = dissemination(channel.rank, channel.size).values()
+  const meeting = (): Promise<unknown> => barrierDissemination(channel, rounds).catch((error: unknown) => error)
   const met = result.then(meeting, meeting)
   const value = await result
   const failure = await met
+  const code = isMpiError(failure) ? failure.code : undefined
   // Without the ranks that have left, this call is over.
-  if (isMpiError(failure) && (failure.code === 'ERR_DEADLOCK' || failure.code === 'ERR_MISMATCH')) throw failure
+  if (code === 'ERR_DEADLOCK' || code === 'ERR_MISMATCH') throw failure
+  // So it is at its limit, because it has its result. But the others wait for the rounds that this rank has not begun.
+  if (code === 'ERR_TIMEOUT' || code === 'ERR_ABORTED')
+    for (const { destination } of rounds) void channel.withoutLimits().send(NOTHING, destination)
   return value
 }

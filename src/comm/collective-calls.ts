@@ -279,6 +279,12 @@ class CollectiveChannel implements Channel, Round {
     return this.#boardSwitch?.board
   }
 
+  withoutLimits(): Channel {
+    const other = new CollectiveChannel(this.scope, this.#group, this.scratch, undefined, this.operation, this.signed)
+    other.call = this.call
+    return other
+  }
+
   /**
    * A send or receive has failed. If that ends its call, returns the promise with which all its operations reject. If a rank has left,
    * the others must know that this one does not finish its steps.

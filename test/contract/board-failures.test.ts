@@ -27,6 +27,18 @@ for (const { name, open } of NETWORKS.filter((network) => network.name.startsWit
       expect(codes).to.deep.equal(['ERR_MISMATCH', 'ERR_MISMATCH'])
     })
 
+    for (const limit of ['timeout', 'signal'])
+      it(`a root whose ${limit} ends in the call that opens the board lets no rank wait for ever`, async () => {
+        const job = await makeJob(8, open)
+        for (let count = 1; count < OPENING_CALL; count++) await Promise.all(job.ranks.map((comm) => comm.barrier()))
+        const [root, ...others] = job.ranks
+        await root?.broadcastInto(FOUR, 0, limit === 'timeout' ? { timeout: 20 } : { signal: AbortSignal.timeout(20) })
+        await Promise.all(others.map((comm) => comm.broadcastInto(new Float64Array(4), 0)))
+        const sums = await Promise.all(job.ranks.map((comm) => comm.allreduce(1, Op.sum)))
+        expect(sums).to.deep.equal(job.ranks.map(() => 8))
+        await job.close()
+      })
+
     it('a function of zmpi does not pass for a repeated duplicate()', async () => {
       const job = await makeJob(2, open)
       const codes = await Promise.all(
