@@ -5,7 +5,7 @@ import { resolve as resolvePath } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { crc32 } from 'node:zlib'
 import { refreshDirectoryOf } from '../directories.ts'
-import { checkIntegers, refusal } from '../errors.ts'
+import { checkIntegers, isMpiError, refusal } from '../errors.ts'
 import { balancedBlock, hostName, world, type Communicator, type Part, type TypedArray } from '../index.ts'
 import type { TypedArrayConstructor } from '../tasks/shared.ts'
 import { agree, fromRoot } from '../together.ts'
@@ -85,21 +85,25 @@ async function writeBlock(
   const hosts = all.map((each) => each.host)
   const hasSeveralHosts = new Set(hosts).size > 1
   let samples: readonly Sample[]
+  const writing = writeStretch(file, header.length, elementsOf(block), layout, own, hasSeveralHosts)
   try {
-    const writing = writeStretch(file, header.length, elementsOf(block), layout, own, hasSeveralHosts)
     samples = (await agree(own, writing)).flat()
     await fromRoot(own, async () => {
       if (hasSeveralHosts) await untilWhole(file, samples)
       await rename(file.part, file.path)
     })
   } catch (error) {
-    await rm(file.part, { force: true })
+    // A session has ended the call, so rank 0 lives and may still use the file. But a rank that has failed to open it may have made another.
+    const isLeftToRoot = own.rank > 0 && isFreed(error) && (await writing.then(() => true, isFreed))
+    if (!isLeftToRoot) await rm(file.part, { force: true })
     throw error
   }
   // On a shared file system, other hosts may still remember the old directory. One rank of each looks.
   const isLooking = host !== hosts[0] && hosts.indexOf(host) === own.rank
   if (hasSeveralHosts) await agree(own, isLooking ? untilVisible(file, samples) : Promise.resolve())
 }
+
+const isFreed = (error: unknown): boolean => isMpiError(error) && error.code === 'ERR_FREED'
 
 /** The latest call on each communicator. The next one waits for it, because both may write the same file. */
 const writes = new WeakMap<Communicator, Promise<void>>()
@@ -311,9 +315,14 @@ async function writeStretch(
 
   /** After a failure, this rank still sends what the others need. */
   let failure: { readonly error: unknown } | undefined
-  const attempt = <T>(step: Promise<T>): Promise<T | undefined> =>
-    step.catch((error: unknown) => void (failure ??= { error }))
-  const file = await attempt(openPart(target, hasSeveralHosts ? SHORT_WAIT : 0))
+  const attempt = async <T>(step: () => Promise<T>): Promise<T | undefined> => {
+    try {
+      return await step()
+    } catch (error) {
+      return void (failure ??= { error })
+    }
+  }
+  const file = await attempt(() => openPart(target, hasSeveralHosts ? SHORT_WAIT : 0))
   const samples = new Samples()
   let sends: Promise<unknown>[] = []
   for (let round = 0; ranks.some((rank) => windowOf(rank, round).first < (starts[rank + 1] as number)); round++) {
@@ -322,13 +331,14 @@ async function writeStretch(
     sends = ranks.flatMap((writer) => {
       const { from, to } = pieceOf(own.rank, writer, round)
       if (writer === own.rank || from === to) return []
-      return attempt(own.send(npy.takeBlock(memory, from, to), writer, { tag: round }))
+      const values = npy.takeBlock(memory, from, to)
+      return attempt(() => own.send(values, writer, { tag: round }))
     })
     let filled = 0
     const pieces = ranks.flatMap((rank) => {
       const { from, to, ...piece } = pieceOf(rank, own.rank, round)
       const values = come.subarray(filled, (filled += to - from))
-      if (from < to && rank !== own.rank) transfers.push(attempt(own.receiveInto(values, rank, { tag: round })))
+      if (from < to && rank !== own.rank) transfers.push(attempt(() => own.receiveInto(values, rank, { tag: round })))
       return from === to ? [] : { ...piece, from, to, held: rank === own.rank ? memory : npy.inLine(values, from) }
     })
     await Promise.all(transfers)
@@ -336,7 +346,7 @@ async function writeStretch(
     if (file === undefined || failure !== undefined || pieces.length === 0) continue
     const values = npy.inOrder(pieces, first, go.subarray(0, end - first)).map(bytesOf)
     if (hasSeveralHosts) samples.add(values, begin + first * bytes)
-    await attempt(writeAll(file, values, begin + first * bytes))
+    await attempt(() => writeAll(file, values, begin + first * bytes))
   }
   await Promise.all(sends)
   await file?.close()

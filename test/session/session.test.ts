@@ -33,6 +33,37 @@ describe('a session', function () {
     expect(await ranks.run(({ state }) => state['rank'] as number)).to.deep.equal([0, 1, 2])
   })
 
+  for (const step of ['open', 'rename'] as const)
+    it(`rejects with the error of a rank, and leaves nothing, while writeArray waits for ${step} on rank 0 @more`, async () => {
+      const workingDirectory = mkdtempSync(join(tmpdir(), 'zmpi-session-'))
+      ranks = await startSession({ ...SETTINGS, workingDirectory })
+      const failed = ranks.run(async ({ world, state }, name) => {
+        const fs = await import('node:fs')
+        const original = fs.promises[name] as (...values: unknown[]) => Promise<unknown>
+        // Lets rank 1 throw, and waits until that has ended the call on rank 2.
+        const late = async (...values: unknown[]): Promise<unknown> => {
+          if (!String(values[0]).endsWith('.part') || values[1] === 'wx') return original(...values)
+          if (world.rank === 0) await world.send('now', 1)
+          while (world.rank === 0 && !fs.existsSync('ended')) await new Promise((resolve) => setTimeout(resolve, 5))
+          return (state['file'] = await original(...values))
+        }
+        Reflect.set(fs.promises, name, late)
+        const { writeArray } = await import('zmpi/files')
+        const written = writeArray('a.npy', new Uint8Array(world.rank === 0 ? 48 * 2 ** 20 : 0), {}, world)
+        if (world.rank !== 1) return written.finally(() => fs.writeFileSync('ended', ''))
+        await world.receive(0)
+        throw new Error('of the program')
+      }, step)
+      try {
+        expect(await failed.catch((error: Error) => error.message)).to.equal('of the program')
+        expect(readdirSync(workingDirectory)).not.to.include('a.npy.part')
+        const descriptors = await ranks.run(({ state }) => (state['file'] as { fd: number } | undefined)?.fd ?? -1)
+        expect(descriptors[2]).to.equal(-1)
+      } finally {
+        rmSync(workingDirectory, { recursive: true })
+      }
+    })
+
   for (const [where, settings] of [
     ['this host', {}],
     ['other hosts', { launcher: 'local', hosts: 'one:2,two:1' }],
