@@ -201,7 +201,7 @@ interface ArrayDescription {
 }
 
 function isDescription(value: unknown): value is ArrayDescription {
-  return typeof value === 'object' && value !== null && LENGTH in value
+  return typeof value === 'object' && value !== null && LENGTH in value && isTypedArray(Reflect.get(value, 'like'))
 }
 
 /** Only its owner knows that a value is a long array. So the ranks first collect its description with the other values. */

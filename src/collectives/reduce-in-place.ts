@@ -145,11 +145,13 @@ export function reduceScatterLinear(
   own: TypedArray = blockOf(array, partition, channel.rank),
 ): Promise<void> {
   const others = othersOf(channel)
+  // The program may change its counts after the call.
+  const blocks = blocksOf(array, partition)
   const longest = partition.counts.reduce((most, count) => Math.max(most, count))
   const length = Math.floor(Math.max(LEAST_MESSAGE, PIECE_BYTES / others.length) / array.BYTES_PER_ELEMENT)
   /** A block that is shorter than others has empty pieces at its end. */
   const foldPiece = (start: number, count: number, memory?: TypedArray): Promise<void> => {
-    const sends = others.map((peer) => channel.send(slice(blockOf(array, partition, peer), start, count), peer))
+    const sends = others.map((peer) => channel.send(slice(blocks[peer] as TypedArray, start, count), peer))
     return foldArrivals(channel, slice(own, start, count), kernel, sends, memory)
   }
   if (longest <= UNDER_WAY * length) return foldPiece(0, longest)

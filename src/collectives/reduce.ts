@@ -374,7 +374,9 @@ const MARK = 'zmpi:failure'
 
 /** The error of an operator, as it travels. */
 interface OperatorFailure {
-  readonly [MARK]: number
+  /** An empty array. An object from text or JSON may have this key, but not such a value. */
+  readonly [MARK]: Uint8Array
+  readonly rank: number
   readonly operator: string
   readonly name: string
   readonly message: string
@@ -385,16 +387,16 @@ function failureOf(rank: number, operator: string, error: unknown): OperatorFail
   const known = error instanceof Error ? error : new Error(String(error))
   // An array of objects that no message carries, if the program has such an `Error.prepareStackTrace`.
   const { stack = '' }: { readonly stack?: unknown } = known
-  return { [MARK]: rank, operator, name: known.name, message: known.message, stack: String(stack) }
+  return { [MARK]: new Uint8Array(0), rank, operator, name: known.name, message: known.message, stack: String(stack) }
 }
 
 function isFailure(value: unknown): value is OperatorFailure {
-  return typeof value === 'object' && value !== null && MARK in value
+  return typeof value === 'object' && value !== null && MARK in value && isTypedArray(value[MARK])
 }
 
 /** The error with which the collective rejects; its cause is what the operator threw. */
 function errorOf(failure: OperatorFailure, operation: string): MpiError {
-  const peer = failure[MARK]
+  const peer = failure.rank
   const cause = Object.assign(new Error(failure.message), { name: failure.name, stack: failure.stack })
   const text = `${operation}: ${failure.operator} threw on rank ${peer}: ${failure.message}`
   return new MpiError('ERR_RANK_FAILED', text, { operation, peer, cause })
@@ -409,7 +411,7 @@ async function settle(channel: Channel, result: unknown, mayDiffer: boolean, ope
   const hops = mayDiffer ? dissemination(channel.rank, channel.size) : []
   for (const { destination, source } of hops) {
     const received = await exchange(channel, known, destination, source)
-    if (isFailure(received) && (known === undefined || received[MARK] < known[MARK])) known = received
+    if (isFailure(received) && (known === undefined || received.rank < known.rank)) known = received
   }
   if (known !== undefined) throw errorOf(known, operation)
   return result

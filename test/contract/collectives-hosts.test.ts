@@ -70,6 +70,15 @@ describe('collectives of ranks on several hosts', () => {
         await job.close()
       })
 
+  it('carry counts of words, also of those with which zmpi marks values of its own', async () => {
+    if (open === undefined) throw new Error('bug: no network')
+    const counts = { 'zmpi:length': 1, 'zmpi:failure': 1, like: 1 }
+    const job = await makeJob(3, open, { hosts: [0, 0, 1] })
+    const calls = job.ranks.flatMap((comm) => [comm.allgather(counts), comm.allreduce(counts, (first) => first)])
+    for (const result of (await Promise.all(calls)).flat()) expect(result).to.deep.equal(counts)
+    await job.close()
+  })
+
   it('fold floating-point numbers in the same order as on one host @more', async () => {
     if (open === undefined) throw new Error('bug: no network')
     const results = new Set<string>()

@@ -36,7 +36,10 @@ async function reduceAll(comm: Communicator): Promise<void> {
 
   // Rank 0 has no element, unless it is the last one, which has nearly all.
   const counts = ranks(size).map((other) => (other < size - 1 ? other : LENGTH - (other * (other - 1)) / 2))
-  const block = await comm.reduceScatter(value, Op.sum, { counts })
+  const given = [...counts]
+  const scattered = comm.reduceScatter(value, Op.sum, { counts: given })
+  given.fill(1)
+  const block = await scattered
   expect(block.length).to.equal(counts[rank])
   expectRepeated('reduceScatter', block, sum, (rank * (rank - 1)) / 2)
 
