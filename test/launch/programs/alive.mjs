@@ -74,7 +74,8 @@ if (world.rank === 0) {
   await Promise.all(answers)
 } else {
   const order = world.receive(0)
-  say('is waiting')
+  // On a busy machine, the first turn of the event loop takes so long that zmpirun would say that this rank computes.
+  setTimeout(() => setImmediate(say, 'is waiting'))
   await order
   if (world.rank === 1) await world.send('went on', 0, { tag: 1 })
 }
