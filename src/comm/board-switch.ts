@@ -80,7 +80,7 @@ export async function meet<T>(channel: MeetingChannel, result: Promise<T>): Prom
   const code = isMpiError(failure) ? failure.code : undefined
   // Without the ranks that have left, this call is over.
   if (code === 'ERR_DEADLOCK' || code === 'ERR_MISMATCH') throw failure
-  // So it is at its limit, because it has its result. But the others wait for the rounds that this rank has not begun.
+  // The call has its result, so its limit ends only the meeting. The others still wait for the rounds that this rank has not begun.
   if (code === 'ERR_TIMEOUT' || code === 'ERR_ABORTED')
     for (const { destination } of rounds) void channel.withoutLimits().send(NOTHING, destination)
   return value
