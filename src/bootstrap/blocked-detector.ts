@@ -98,6 +98,11 @@ export class BlockedDetector {
     say({ type: 'state', survey, state })
   }
 
+  /** All ranks are blocked. That is no deadlock if a send of this one can still be buffered. */
+  allBlocked(): void {
+    if (this.#options.endpoint.bufferSends()) this.#progress = -1
+  }
+
   /** Whether no operation waits, and nothing else is left to do. Node would end this process, if the launcher did not hold it. */
   async isIdle(): Promise<boolean> {
     const { endpoint, isInDoubt, pause } = this.#options

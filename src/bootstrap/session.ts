@@ -289,6 +289,8 @@ export class RankSession {
         this.#requests.get(message.number)?.(message.content)
         this.#requests.delete(message.number)
         return this.#hold()
+      case 'allBlocked':
+        return this.#detector?.allBlocked()
       case 'nudge':
         for (const peer of message.peers) this.#endpoint?.peers.nudge(peer)
         return

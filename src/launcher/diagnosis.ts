@@ -107,7 +107,9 @@ export class Observer {
     const first = await this.#surveys.ask(ranks, true)
     const missing = missingPackets(first)
     const areBlocked = first.size === ranks.length && areAllBlocked(first)
-    const later = areBlocked && missing.length === 0 ? await this.#surveys.ask(ranks, false) : undefined
+    const isStill = areBlocked && missing.length === 0
+    if (isStill) for (const rank of ranks) this.#options.post(rank, { type: 'allBlocked' })
+    const later = isStill ? await this.#surveys.ask(ranks, false) : undefined
     this.#isAsking = false
     if (this.#isStopped) return
     if (later !== undefined && isStandstill(later) && isUnchanged(first, later) && later.size === this.#live().length) {

@@ -320,6 +320,12 @@ export class Endpoint implements Receiver {
     return loops.length > 0
   }
 
+  /** All ranks wait. Buffers the sends that wait for late receivers. True if there were any. */
+  bufferSends(): boolean {
+    this.#open.lateReceivers.stopWaiting()
+    return [...this.peers].filter(({ sends }) => sends.bufferAll()).length > 0
+  }
+
   /** The process exits without waiting for its event loop. Blocks until the receivers' processes have taken what was sent. */
   handOver(): void {
     this.look()
@@ -443,6 +449,7 @@ export class Endpoint implements Receiver {
       const writer = isChecked && this.#outstanding.isAny ? this.#written.find(send.body) : undefined
       if (writer !== undefined)
         throw this.#conflict('value is memory into which', writer, 'will write', 'receive first, send other memory')
+      send.isLimited = limits !== undefined
       peer.sends.begin(send, isLasting)
       this.#byCall.add(send)
       if (isChecked && !send.settled) this.#read.add(send.body, send)
@@ -452,6 +459,9 @@ export class Endpoint implements Receiver {
             peer.sends.cancel(send, (fate) => this.inbox.error(send, { ...cause, text: `${cause.text}; ${fate}` })),
           ),
         )
+      // A peer that has started is not waited for, so the payload may have left before the way to it is open.
+      if (!peer.isReached && peer.sequenceIn > 0)
+        return send.promise.then(() => this.#firstContact.with(peer, send.isLimited))
     }
     return send.promise
   }
@@ -550,7 +560,7 @@ export class Endpoint implements Receiver {
   #tick(due: number): boolean {
     let isNeeded = false
     for (const peer of this.peers) if (peer.sends.tick(due)) isNeeded = true
-    return isNeeded
+    return this.#open.lateReceivers.tick(performance.now()) || isNeeded
   }
 
   /** The error for memory that another operation uses. */

@@ -3,6 +3,7 @@ import type { Transport } from '../transport/transport.ts'
 import { newBytes, writePieces } from '../wire/new-memory.ts'
 import { checkBytes } from '../wire/payload.ts'
 import { byteLengthOf } from '../wire/types.ts'
+import { LateReceivers } from './late-receivers.ts'
 import type { CallSite, DescribedSend, Scope } from './operation.ts'
 import type { Outstanding } from './waits.ts'
 
@@ -47,6 +48,8 @@ export class Outgoing {
   budget = 0
   /** The tick of the clock in which it began. One tick later it may be buffered. */
   turn = 0
+  /** True if it has a timeout or a signal. */
+  isLimited = false
   granted = false
   /** True once the payload is read from the caller's memory. It must stay there until the receiver has all of it. */
   isMoving = false
@@ -203,7 +206,7 @@ function pieceBytes(bytes: number): number {
 }
 
 /** Milliseconds of a tick. A send whose receiver shows no life for so long may be buffered. */
-const TICK = 10
+export const TICK = 10
 /** A receiver that has answered before counts as silent after so many ticks. It may just have no processor. */
 export const PATIENCE = 10
 /** After so many ticks, the clock has done everything that it can do for a send. */
@@ -251,6 +254,7 @@ export class SendClock {
 /** A send is over when its receiver has the message. Its promise may have resolved before, because the payload is buffered here. */
 export class OpenSends {
   readonly clock: SendClock
+  readonly lateReceivers = new LateReceivers()
   readonly #outstanding: Outstanding
   readonly #buffer: SendBuffer
   #open = 0
@@ -277,6 +281,7 @@ export class OpenSends {
     const { budget, copy } = send
     send.budget = 0
     this.#buffer.cede(budget)
+    if (budget > 0) this.lateReceivers.over(send)
     if (copy !== undefined) this.#buffer.release(copy)
     this.#open--
     if (!send.isResting) this.#outstanding.end()

@@ -12,13 +12,13 @@
  *               transport needs no event loop for that. Else it is copied. If the receiver can read the copy by itself, it is told the
  *               address. Ranks that wait for each other in their sends do not wait for that moment, see `SendCycles`.
  *
- * So a send waits for long only if credit and buffer are used up.
+ * So a send waits for long only if credit and buffer are used up, or if a copy would delay its receiver, see `LateReceivers`.
  */
 import { FLAG_FREED, FLAG_LAST, FLAG_SYNCHRONOUS, Kind } from '../wire/header.ts'
 import { halfOf } from './arrival.ts'
 import type { Connection } from './connection.ts'
 import { endedError, freedError, spoiledError, type CallSites } from './operation.ts'
-import { PATIENCE, type OpenSends, type Outgoing } from './outgoing.ts'
+import { PATIENCE, TICK, type OpenSends, type Outgoing } from './outgoing.ts'
 import { EntryList } from './matching.ts'
 
 /** For how many ticks the first large messages wait until their receiver has started, and then until it answers. */
@@ -87,7 +87,8 @@ export class PeerSends {
   /** A tick of the clock is over. Returns true while there is a send for which the clock must go on. */
   tick(due: number): boolean {
     for (const send of this.#unsettled) {
-      if (send.turn < due && send.id !== 0 && !this.#isExpected(send, due)) this.#buffer(send)
+      if (send.turn < due && send.id !== 0 && !this.#isExpected(send, due))
+        this.#bufferUnlessAwaited(send, due - send.turn)
       if (send.settled) this.#unsettled.delete(send)
     }
     const { first } = this.#waiting
@@ -121,8 +122,15 @@ export class PeerSends {
     for (const send of this.#postponed) {
       if (!mayWait && transport.expose?.(rank, send.body, true) === undefined) return
       this.#postponed.delete(send)
-      this.#buffer(send)
+      if (!this.#goesWithoutCopy(send)) this.#buffer(send)
     }
+  }
+
+  /** Waits no longer for the receiver. Returns true if that has settled a send. */
+  bufferAll(): boolean {
+    const sends = [...this.#unsettled].filter(({ id, settled }) => id !== 0 && !settled)
+    for (const send of sends) this.#bufferUnlessAwaited(send, Infinity)
+    return sends.some(({ settled }) => settled)
   }
 
   /**
@@ -288,7 +296,7 @@ export class PeerSends {
     connection.announce(send, isFollowed)
     if (isFollowed) this.#follow(send, connection.pieceBytes)
     else if (bytes <= connection.eagerLimit && bytes > 0 && !synchronous) this.#small.add(send)
-    if (this.#isStalled) this.#buffer(send)
+    if (this.#isStalled) this.#bufferUnlessAwaited(send, 0)
     return true
   }
 
@@ -338,18 +346,41 @@ export class PeerSends {
     return tick - this.#startedAt < TICKS_TO_ANSWER && transport.expose?.(rank, body, true) === undefined
   }
 
-  /** Sends the payload of an announced message, or buffers it if there is room. */
-  #buffer(send: Outgoing): void {
-    if (send.synchronous || send.granted || send.isMoving || send.settled) return
+  /** The receiver has not asked for the payload of an announced message for so many ticks. */
+  #bufferUnlessAwaited(send: Outgoing, ticks: number): void {
+    if (this.#goesWithoutCopy(send)) return
+    const { lateReceivers, clock } = this.#open
+    if (!this.#mayAwaitReceiver(send)) this.#buffer(send)
+    else if (ticks * TICK >= lateReceivers.limitOf(send) && this.#buffer(send)) {
+      lateReceivers.buffered(send, performance.now())
+      clock.start()
+    }
+  }
+
+  /** Ranks may flood each other with small messages before they receive, and a wait could use up the time of a limit. */
+  #mayAwaitReceiver({ signature, bytes, body, isLimited }: Outgoing): boolean {
+    const { rank, transport, eagerLimit, isOwn } = this.#connection
+    if (isOwn || isLimited || (signature === 0 && bytes <= eagerLimit)) return false
+    return transport.expose?.(rank, body, true) === undefined
+  }
+
+  /** Sends the payload of an announced message if the transport takes it unasked. Returns false if the send needs the buffer instead. */
+  #goesWithoutCopy(send: Outgoing): boolean {
+    if (send.synchronous || send.granted || send.isMoving || send.settled) return true
     const { bytes } = send
     const { eagerLimit, unaskedLimit, pieceBytes, window } = this.#connection
     if (!send.isIntact) this.#withdraw(send, spoiledError(send, this.#sites.of(send)))
     else if (bytes > eagerLimit && bytes <= unaskedLimit && window.takePayload(bytes)) this.#follow(send, pieceBytes)
-    else if (this.#open.reserve(send)) {
-      send.resolve()
-      if (this.#connection.isOwn) this.#open.rest(send)
-      else this.#offer(send)
-    }
+    return send.settled
+  }
+
+  /** Returns false if the buffer has no room. */
+  #buffer(send: Outgoing): boolean {
+    if (!this.#open.reserve(send)) return false
+    send.resolve()
+    if (this.#connection.isOwn) this.#open.rest(send)
+    else this.#offer(send)
+    return true
   }
 
   /** Lets the receiver of a large buffered payload read it by itself: this rank may compute by then. */

@@ -87,6 +87,8 @@ export type AgentMessage =
     }
   /** Answer with your `state`. With `exact`, make sure that only a message can wake you before you say so. */
   | { readonly type: 'report'; readonly survey: number; readonly exact: boolean }
+  /** All ranks are blocked, and no packet is under way. So wait no longer for late receivers. */
+  | { readonly type: 'allBlocked' }
   /** Send each of these ranks a packet, whatever it holds: who misses one before it finds out by that. */
   | { readonly type: 'nudge'; readonly peers: readonly number[] }
   /** For your agent, which sends you this signal. */

@@ -22,12 +22,13 @@ class Known extends SilentTransport {
   }
 }
 
-/** Sends to a peer that has sent something before, of which `budgetBytes` bytes may be buffered. */
+/** Sends to a peer that has sent something before, of which `budgetBytes` bytes may be buffered. They are not the first ones. */
 function open(budgetBytes: number): TestPeers & { readonly peer: Peer; readonly transport: Known } {
   const transport = new Known()
   const made = makePeers(transport, budgetBytes)
   const peer = made.peers.get(1)
   peer.sequenceIn = 1
+  made.open.lateReceivers.limitOf = () => 0
   return { ...made, peer, transport }
 }
 
