@@ -459,9 +459,6 @@ export class Endpoint implements Receiver {
             peer.sends.cancel(send, (fate) => this.inbox.error(send, { ...cause, text: `${cause.text}; ${fate}` })),
           ),
         )
-      // A peer that has started is not waited for, so the payload may have left before the way to it is open.
-      if (!peer.isReached && peer.sequenceIn > 0)
-        return send.promise.then(() => this.#firstContact.with(peer, send.isLimited))
     }
     return send.promise
   }

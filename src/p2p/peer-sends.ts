@@ -24,6 +24,8 @@ import { EntryList } from './matching.ts'
 /** For how many ticks the first large messages wait until their receiver has started, and then until it answers. */
 const TICKS_TO_START = 100
 const TICKS_TO_ANSWER = 10
+/** A payload of so many bytes waits for a quicker way that is being opened. All payloads to a peer together wait for so many ticks. */
+const [BYTES_TO_DEFER, TICKS_TO_OPEN] = [8 << 20, PATIENCE]
 const WITHDRAWN = 'its message was withdrawn'
 
 /** Collectives do not count: they post their receives before they wait. */
@@ -44,6 +46,9 @@ export class PeerSends {
   readonly #unsettled = new Set<Outgoing>()
   /** Sends that the receiver will not match before a send of its own has resolved. */
   readonly #postponed = new Set<Outgoing>()
+  /** Sends that wait for a quicker way, with the numbers of the receives that have asked for them. */
+  readonly #deferred = new Map<Outgoing, number>()
+  #ticksToOpen = TICKS_TO_OPEN
   /** True if credit has run out and the peer has not answered for a moment. Then sends are announced at once. */
   #isStalled = false
   /** The tick of the peer's last answer, and the tick in which this rank noticed that the peer had started. */
@@ -86,6 +91,7 @@ export class PeerSends {
 
   /** A tick of the clock is over. Returns true while there is a send for which the clock must go on. */
   tick(due: number): boolean {
+    if (this.#deferred.size > 0) this.#resumeDeferred()
     for (const send of this.#unsettled) {
       if (send.turn < due && send.id !== 0 && !this.#isExpected(send, due))
         this.#bufferUnlessAwaited(send, due - send.turn)
@@ -102,7 +108,7 @@ export class PeerSends {
         this.#isStalled = isSilent
       }
     }
-    return this.#unsettled.size > 0 || this.#waiting.size > 0
+    return this.#unsettled.size > 0 || this.#waiting.size > 0 || this.#deferred.size > 0
   }
 
   /** True while the program waits for a send that the receiver has not matched. */
@@ -150,6 +156,10 @@ export class PeerSends {
       return undefined
     }
     if (send.granted && (!inPackets || send.isSent)) return `second grant for operation ${id}`
+    if (send.bytes >= BYTES_TO_DEFER && !send.settled && this.#isOpening) {
+      this.#deferred.set(send, peerId)
+      return undefined
+    }
     const isSupplied = send.isSent && !send.granted
     send.granted = true
     // The peer had sent the grant before it received the offer, unless it could not use the offer.
@@ -250,6 +260,18 @@ export class PeerSends {
     yield* this.#waiting
   }
 
+  get #isOpening(): boolean {
+    const { rank, transport } = this.#connection
+    return this.#ticksToOpen > 0 && transport.limits(rank).isProvisional === true
+  }
+
+  #resumeDeferred(): void {
+    this.#ticksToOpen--
+    if (this.#isOpening) return
+    for (const [{ id }, peerId] of this.#deferred) this.grant(id, peerId, true, 0)
+    this.#deferred.clear()
+  }
+
   #noteAnswer(): void {
     this.#isStalled = false
     this.#answeredAt = this.#open.clock.now
@@ -312,7 +334,13 @@ export class PeerSends {
   #mayFollow({ bytes, synchronous }: Outgoing): boolean {
     const { eagerLimit, sequenceIn, transport, rank } = this.#connection
     if (bytes <= eagerLimit || synchronous || sequenceIn === 0 || this.#isStalled) return false
-    return bytes <= transport.limits(rank).followedBytes && transport.queued(rank) === 0
+    return bytes <= transport.limits(rank).followedBytes && transport.queued(rank) === 0 && !this.#isConnecting
+  }
+
+  /** Until the way to the peer is open, packets need this rank's event loop. The peer's own way may have been open for long. */
+  get #isConnecting(): boolean {
+    const { rank, transport, isReached } = this.#connection
+    return !isReached && transport.isThere?.(rank) === false
   }
 
   /** Sends the payload before the receiver asks for it, in pieces so small that the transport copies them. */
@@ -337,9 +365,10 @@ export class PeerSends {
   }
 
   /** True if an announced message should wait for its receiver rather than be buffered: the receiver may be starting. */
-  #isExpected({ body }: Outgoing, tick: number): boolean {
+  #isExpected({ body, turn }: Outgoing, tick: number): boolean {
     const { rank, transport, sequenceIn } = this.#connection
-    if (sequenceIn > 0 || tick >= TICKS_TO_START) return false
+    if (sequenceIn > 0) return tick - turn < TICKS_TO_START && this.#isConnecting
+    if (tick >= TICKS_TO_START) return false
     if (transport.isThere?.(rank) === false) return true
     if (this.#startedAt === -1) this.#startedAt = tick
     // A receiver that can read the payload by itself does not need this rank to wait.
@@ -366,7 +395,7 @@ export class PeerSends {
 
   /** Sends the payload of an announced message if the transport takes it unasked. Returns false if the send needs the buffer instead. */
   #goesWithoutCopy(send: Outgoing): boolean {
-    if (send.synchronous || send.granted || send.isMoving || send.settled) return true
+    if (send.synchronous || send.granted || send.isMoving || send.settled || this.#deferred.has(send)) return true
     const { bytes } = send
     const { eagerLimit, unaskedLimit, pieceBytes, window } = this.#connection
     if (!send.isIntact) this.#withdraw(send, spoiledError(send, this.#sites.of(send)))
@@ -424,6 +453,7 @@ export class PeerSends {
   #forget(send: Outgoing): void {
     this.#announced.delete(send.id)
     this.#postponed.delete(send)
+    this.#deferred.delete(send)
     this.#small.delete(send)
   }
 }

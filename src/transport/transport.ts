@@ -48,6 +48,8 @@ export interface PacketLimits {
    * if that is silent, and `send` resolves. @default 0
    */
   readonly unaskedBytes?: number
+  /** True if a quicker way to the peer was offered, and is not open. */
+  readonly isProvisional?: boolean
 }
 
 export interface Transport {

@@ -83,6 +83,20 @@ describe('lines between two ranks', () => {
     await switchAll(network?.transports ?? [])
   })
 
+  for (const sender of [0, 1])
+    it(`are offered before the answer to a long message that rank ${sender} announces`, async () => {
+      const stations = await start(() => ({}))
+      const [from, to] = [stations[sender], stations[1 - sender]] as [Station, Station]
+      let isOffered: boolean | undefined
+      to.reaction = () => to.send(sender, 8)
+      from.reaction = () =>
+        (isOffered = from.transport.limits(to.rank).isProvisional ?? network?.transports[sender]?.hasLine(to.rank))
+      const envelope = { kind: Kind.announce, job: JOB, source: sender, id: 1, type: 1, bytes: 1 << 20 }
+      from.transport.send(to.rank, Object.assign(new Header(), envelope))
+      await Promise.all(stations.map((station) => station.until(() => station.arrivals.length > 0)))
+      expect(isOffered).to.equal(true)
+    })
+
   it('deliver all that has come, although nothing follows', async () => {
     const [zero, one] = await start(() => ({}))
     await switchAll(network?.transports ?? [])

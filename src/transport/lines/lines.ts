@@ -20,7 +20,7 @@ import { LineInput, LineOutput, MOST_BODY, lineServices, type LineServices } fro
 import { PLAIN_CIPHERS, openSslCiphers } from './records.ts'
 import { Sockets, ipAddressOf, portsOf } from './sockets.ts'
 
-/** A pair gets a line after so many packets through ZeroMQ, in both directions together. So many bytes count as another packet. */
+/** A pair gets a line after so many packets through ZeroMQ, in both directions together. So many bytes, sent or announced, count as one. */
 const PACKETS = 32
 const PACKET_BYTES = 8192
 /** Descriptors are limited. */
@@ -193,8 +193,8 @@ export class Lines implements Transport {
 
   /** Through a line, a payload follows its envelope only if the system takes all of it at once. */
   limits(peer: number): PacketLimits {
-    const line = this.#pairs[peer]?.line
-    if (line?.input.isInUse !== true || this.#greetings === undefined) return LIMITS
+    const { line, isOffered } = this.#pair(peer)
+    if (line?.input.isInUse !== true || this.#greetings === undefined) return { ...LIMITS, isProvisional: isOffered }
     const room = line.output.isBlocked ? 0 : this.#greetings.sockets.room(line.fd)
     return { ...LIMITS, fragmentBytes: PIECE, followedBytes: Math.min(LIMITS.followedBytes, room) }
   }
@@ -401,9 +401,10 @@ export class Lines implements Transport {
       pair.early.set(header.sequence, { header: Object.assign(new Header(), header), body: copy })
     }
     if (ahead !== 0) return
+    // An offer goes ahead of the answer to this packet.
+    if (!pair.isGone) this.#passed(pair, header)
     this.#deliver(pair, header, body)
     while (this.#deliverNext(pair));
-    if (!pair.isGone) this.#passed(pair, header)
   }
 
   /** The ZeroMQ connection of a peer has ended. */
@@ -420,7 +421,7 @@ export class Lines implements Transport {
   #passed(pair: Pair, header: Header): void {
     const { native, rank, bind, say } = this.#options
     if (pair.isOffered || rank > pair.rank || typeof native === 'string') return
-    pair.untilOffer -= 1 + bodyBytes(header) / PACKET_BYTES
+    pair.untilOffer -= 1 + (header.kind === Kind.announce ? header.bytes : bodyBytes(header)) / PACKET_BYTES
     if (pair.untilOffer > 0) return
     pair.isOffered = true
     const host = ipAddressOf(this.#carrier.address)

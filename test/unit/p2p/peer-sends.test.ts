@@ -2,6 +2,7 @@ import { expect } from 'chai'
 import { Outgoing } from '../../../src/p2p/outgoing.ts'
 import type { Peer } from '../../../src/p2p/peer.ts'
 import type { Scope } from '../../../src/p2p/operation.ts'
+import type { PacketLimits } from '../../../src/transport/transport.ts'
 import { makePeers, type TestPeers } from '../../support/peers.ts'
 import { SilentTransport } from '../../support/silent-transport.ts'
 
@@ -12,6 +13,11 @@ const scope: Scope = { name: 'world', rank: 0, processes: [0, 1], rankOf: (proce
 class Known extends SilentTransport {
   there = true
   readsByItself = false
+  isProvisional = false
+
+  override limits(): PacketLimits {
+    return { ...super.limits(), fragmentBytes: 1 << 20, isProvisional: this.isProvisional }
+  }
 
   isThere(): boolean {
     return this.there
@@ -32,9 +38,9 @@ function open(budgetBytes: number): TestPeers & { readonly peer: Peer; readonly 
   return { ...made, peer, transport }
 }
 
-function begin(peer: Peer, synchronous = false, isLasting = true): Outgoing {
-  const body = new Uint8Array(BYTES)
-  const message = { context: 0, tag: 0, type: 1, bytes: BYTES, signature: 0, synchronous, body, rest: [] }
+function begin(peer: Peer, synchronous = false, isLasting = true, bytes = BYTES): Outgoing {
+  const body = new Uint8Array(bytes)
+  const message = { context: 0, tag: 0, type: 1, bytes, signature: 0, synchronous, body, rest: [] }
   const send = new Outgoing({ peer, ...message, scope, operation: 'send', site: undefined })
   peer.sends.begin(send, isLasting)
   return send
@@ -85,6 +91,27 @@ describe('the sends to a peer', () => {
     peer.sends.tick(1)
     expect(send.settled).to.equal(true)
   })
+
+  for (const [opensAt, title] of [
+    [3, 'until it is open'],
+    [Infinity, 'but only for ten ticks in all'],
+  ] as const)
+    it(`wait for a quicker way if they are long, ${title}`, () => {
+      const { peer, transport } = open(1 << 30)
+      transport.isProvisional = true
+      const ticksOf = (bytes: number): number => {
+        const send = begin(peer, false, true, bytes)
+        peer.sends.grant(send.id, 1, false, 0)
+        let ticks = 0
+        while (!send.isSent && ticks < 100) {
+          transport.isProvisional = ++ticks < opensAt
+          peer.sends.tick(ticks)
+        }
+        expect(send.copy).to.equal(undefined)
+        return ticks
+      }
+      expect([BYTES, 8 << 20, 8 << 20].map(ticksOf)).to.deep.equal([0, Math.min(opensAt, 10), 0])
+    })
 
   it('are buffered when another one has made room', () => {
     const { peer } = open(2 * BYTES)
