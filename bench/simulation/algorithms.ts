@@ -11,7 +11,7 @@ import {
 import { alltoallInto } from '../../src/collectives/alltoall.ts'
 import { barrierDissemination } from '../../src/collectives/barrier.ts'
 import { balanced, blockOf } from '../../src/collectives/blocks.ts'
-import { SEGMENT_BYTES, broadcastArray, broadcastChain } from '../../src/collectives/broadcast.ts'
+import { broadcastArray, broadcastChain, segmentBytesOf } from '../../src/collectives/broadcast.ts'
 import type { Channel } from '../../src/collectives/channel.ts'
 import { gatherInto } from '../../src/collectives/gather.ts'
 import type { Kernel } from '../../src/collectives/kernels.ts'
@@ -44,6 +44,9 @@ const steps = (size: number, bytes: number): number[] => Array.from({ length: st
 /** bytes/size, 2·bytes/size, …, bytes/2. */
 const doubling = (size: number, bytes: number): number[] =>
   steps(size, bytes).map((all, step) => (all * 2 ** step) / size)
+
+/** Each simulated rank has a port of its own, as a host has. */
+const segmentBytes = (size: number, bytes: number): number => segmentBytesOf({ size, spansHosts: true }, bytes)
 
 /** This rank's block of an array. */
 function own(channel: Channel, array: Uint8Array): Uint8Array {
@@ -84,8 +87,9 @@ export const ALGORITHMS: readonly Algorithm[] = [
     name: 'chain',
     messages: (size) => 64 * size,
     cuts: false,
-    run: (channel, array, _kernel, scale) => broadcastChain(channel, array, 0, Math.max(1, SEGMENT_BYTES / scale)),
-    formula: (model, size, bytes) => pipeline(model, size, bytes, SEGMENT_BYTES),
+    run: (channel, array, _kernel, scale) =>
+      broadcastChain(channel, array, 0, Math.max(1, segmentBytes(channel.size, array.length * scale) / scale)),
+    formula: (model, size, bytes) => pipeline(model, size, bytes, segmentBytes(size, bytes)),
     error: 0.2,
   },
   {

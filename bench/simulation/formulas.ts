@@ -90,5 +90,7 @@ export function pipeline(model: Model, size: number, bytes: number, segmentBytes
   const carry = bytes / segments / bandwidth
   const hop = 2 * overhead + latency + carry
   const period = Math.max(overhead + carry, size > 2 ? 2 * overhead : overhead)
-  return { steps: size - 1, bytes, seconds: (size - 1) * hop + (segments - 1) * period }
+  // A rank takes the next segment, if that is there, before it passes one on.
+  const taking = segments > 1 && overhead > carry ? (size - 2) * overhead : 0
+  return { steps: size - 1, bytes, seconds: (size - 1) * hop + taking + (segments - 1) * period }
 }

@@ -25,14 +25,16 @@ import { allreduce, allreduceInto, type FoldInPlace } from './reduce.ts'
 class Subchannel implements Channel {
   readonly rank: number
   readonly size: number
+  readonly spansHosts: boolean
   readonly scratch: Channel['scratch']
   readonly codec: Channel['codec']
   readonly #whole: Channel
   readonly #ranks: readonly number[]
 
-  constructor(whole: Channel, ranks: readonly number[]) {
+  constructor(whole: Channel, ranks: readonly number[], spansHosts = true) {
     this.rank = ranks.indexOf(whole.rank)
     this.size = ranks.length
+    this.spansHosts = spansHosts
     this.scratch = whole.scratch
     this.codec = whole.codec
     this.#whole = whole
@@ -77,7 +79,7 @@ class Hosts {
     return {
       groups,
       /** This host, and the rank of its leader there. */
-      local: new Subchannel(channel, group),
+      local: new Subchannel(channel, group, false),
       leader: group.indexOf(leader),
       /** The leaders of all hosts, on each of them, and the rank of the root there. */
       leaders: channel.rank === leader ? new Subchannel(channel, leaders) : undefined,
@@ -183,7 +185,7 @@ async function handDownInto({ local, leader, leaders, top }: HostGroups, target:
 async function collect<T>({ groups, local, leader, leaders }: HostGroups, value: T): Promise<T[]> {
   const values = await gather(local, value, leader)
   const lists = leaders === undefined ? undefined : await allgather(leaders, values ?? [])
-  const all = (await broadcastOwn(local, lists, leader)) as T[][]
+  const all = unprepared(local, await broadcastOwn(local, lists, leader)) as T[][]
   const result: T[] = []
   for (const [host, group] of groups.entries())
     for (const [index, rank] of group.entries()) result[rank] = all[host]?.[index] as T

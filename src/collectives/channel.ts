@@ -18,6 +18,8 @@ export const SENT: Promise<void> = Promise.resolve()
 export interface Channel {
   readonly rank: number
   readonly size: number
+  /** True if the ranks are on several hosts. */
+  readonly spansHosts?: boolean
   readonly scratch: Scratch
   /** Turns values into bytes and back, as `send` and `receive` do. Refuses what `send` refuses. */
   readonly codec: Codec

@@ -64,3 +64,25 @@ export function swapOf(rank: number, size: number, span: number) {
   for (let at = offset; at < span; at += width) destinations.push(other + at)
   return { source: other + offset, destinations }
 }
+
+/**
+ * The rounds of a scan. In each, a rank `sends` the result of its run to `partner` if that one needs it. `needsWhole` tells whether the
+ * rank itself needs the result of both runs, for a later round.
+ */
+export function scanRoundsOf(rank: number, size: number): { partner: number; sends: boolean; needsWhole: boolean }[] {
+  const rounds = []
+  for (let span = 1; span < size; span *= 2) {
+    const partner = rank ^ span
+    if (partner >= size) continue
+    const sends = partner > rank || isPassedOn(partner, size, span)
+    rounds.push({ partner, sends, needsWhole: isPassedOn(rank, size, span) })
+  }
+  return rounds
+}
+
+/** Whether a rank sends the result of its run in a round after that of `span`. */
+function isPassedOn(rank: number, size: number, span: number): boolean {
+  for (let later = 2 * span; later < size; later *= 2)
+    if ((rank & later) === 0 ? rank + later < size : isPassedOn(rank - later, size, later)) return true
+  return false
+}

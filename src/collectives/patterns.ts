@@ -1,4 +1,4 @@
-/** The patterns in which the ranks of a collective send: to all others at once, dissemination, and a binomial tree. */
+/** The patterns in which the ranks of a collective send: to all others at once, piece by piece, dissemination, and a binomial tree. */
 import { SENT, type Channel } from './channel.ts'
 
 /**
@@ -39,6 +39,19 @@ export async function swapWithAll(
 /** All ranks but this one, from the next one on. */
 export function othersOf({ rank, size }: Channel): number[] {
   return Array.from({ length: size - 1 }, (_, index) => (rank + index + 1) % size)
+}
+
+/** Calls `step` for each of `count` pieces. The steps begin in their order, and each of the `lanes` runs one at a time. */
+export function runInLanes(
+  count: number,
+  lanes: number,
+  step: (index: number, lane: number) => Promise<void>,
+): Promise<unknown> {
+  let next = 0
+  const runLane = async (_: unknown, lane: number): Promise<void> => {
+    while (next < count) await step(next++, lane)
+  }
+  return count === 1 ? step(0, 0) : Promise.all(Array.from({ length: Math.min(count, lanes) }, runLane))
 }
 
 /** The rounds of the dissemination pattern: in round k send 2^k ranks ahead, receive from 2^k behind, cyclically. */

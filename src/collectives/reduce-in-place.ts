@@ -6,25 +6,27 @@
  */
 import type { TypedArray } from '../wire/types.ts'
 import { allgatherBlocks } from './allgather.ts'
-import { assign, slice } from './array.ts'
+import { allocateLike, assign, slice } from './array.ts'
 import { balanced, blockOf, blocksOf, piecesOf, type Partition } from './blocks.ts'
 import { SENT, both, type Channel } from './channel.ts'
-import { foldInOrder, handOverOf } from './fold-order.ts'
+import { foldInOrder, handOverOf, scanRoundsOf } from './fold-order.ts'
 import type { Kernel } from './kernels.ts'
-import { othersOf } from './patterns.ts'
+import { othersOf, runInLanes } from './patterns.ts'
 
 const KIB = 1024
-/** The bytes that a rank sends for one piece, and the pieces that are under way at once. With fewer, far hosts would wait for round trips. */
-const [PIECE_BYTES, UNDER_WAY] = [2048 * KIB, 4]
-/** The same for two ranks that exchange their arrays. All transports send so many bytes at once. */
+/** The bytes that a rank sends for one piece. */
+const PIECE_BYTES = 2048 * KIB
+/** The same for two ranks that exchange their arrays, and their pieces under way. All transports send so many bytes at once. */
 const [PAIR_BYTES, PAIR_UNDER_WAY] = [96 * KIB, 16]
 /** With many ranks a piece is longer, so that each of its messages has so many bytes. */
 const LEAST_MESSAGE = 256 * KIB
 
-/**
- * Calls `step` for each of `count` pieces. The steps begin in their order, and at most `underWay` run at once. Each has `length` elements of
- * the type of `like` for itself.
- */
+/** The pieces that are under way at once. With fewer, far hosts would wait for round trips. */
+function underWayOf({ spansHosts }: Channel): number {
+  return spansHosts === true ? 8 : 4
+}
+
+/** `runInLanes` with memory: each step has `length` elements of the type of `like` for itself. */
 async function runPipeline(
   { scratch }: Channel,
   like: TypedArray,
@@ -33,11 +35,7 @@ async function runPipeline(
 ): Promise<void> {
   const lanes = Math.min(count, underWay)
   const memory = scratch.take(like, lanes * length)
-  let next = 0
-  const runLane = async (_: unknown, lane: number): Promise<void> => {
-    while (next < count) await step(next++, slice(memory, lane * length, length))
-  }
-  await (count === 1 ? step(0, memory) : Promise.all(Array.from({ length: lanes }, runLane)))
+  await runInLanes(count, lanes, (index, lane) => step(index, slice(memory, lane * length, length)))
   scratch.give(memory)
 }
 
@@ -112,7 +110,7 @@ export function reduceInPieces(channel: Channel, work: TypedArray, kernel: Kerne
   const { sources, destination } = handOverOf(rank, size, root)
   const pieces = piecesOf(work, PIECE_BYTES)
   const { length } = pieces[0] as TypedArray
-  const shape = { count: pieces.length, underWay: UNDER_WAY, length: sources.length * length }
+  const shape = { count: pieces.length, underWay: underWayOf(channel), length: sources.length * length }
   let arrived: Promise<unknown> = SENT
   return runPipeline(channel, work, shape, async (index, memory) => {
     let partial = pieces[index] as TypedArray
@@ -128,6 +126,42 @@ export function reduceInPieces(channel: Channel, work: TypedArray, kernel: Kerne
     }
     if (destination !== undefined) await channel.send(partial, destination)
   })
+}
+
+/** A scan takes its rounds for so many bytes at a time, of which it may need a copy. */
+const SCAN_BYTES = 64 * 1024 * KIB
+
+/** `scanRecursiveDoubling` of reduce.ts in place. */
+export async function scanInPieces(channel: Channel, work: TypedArray, kernel: Kernel): Promise<void> {
+  const { rank, size } = channel
+  let spare: TypedArray | undefined
+  for (const prefix of piecesOf(work, SCAN_BYTES)) {
+    const prefixes = piecesOf(prefix, PIECE_BYTES)
+    /** The fold of this rank's run. It is the prefix for as long as this rank is the last one of that run. */
+    let wholes = prefixes
+    for (const { partner, sends, needsWhole } of scanRoundsOf(rank, size)) {
+      const isUpper = partner < rank
+      const receives = isUpper || needsWhole
+      const before = wholes
+      if (needsWhole && !isUpper)
+        wholes = piecesOf(slice((spare ??= allocateLike(work, prefix.length)), 0, prefix.length), PIECE_BYTES)
+      const length = receives ? (prefixes[0] as TypedArray).length : 0
+      const shape = { count: prefixes.length, underWay: underWayOf(channel), length }
+      await runPipeline(channel, work, shape, async (index, memory) => {
+        const [own, sent, whole] = [prefixes[index], before[index], wholes[index]] as [
+          TypedArray,
+          TypedArray,
+          TypedArray,
+        ]
+        const other = slice(memory, 0, own.length)
+        await both(sends ? channel.send(sent, partner) : SENT, receives ? channel.receiveInto(other, partner) : SENT)
+        if (isUpper) kernel(other, own, own)
+        if (!needsWhole || whole === own) return
+        if (isUpper) kernel(other, sent, whole)
+        else kernel(sent, other, whole)
+      })
+    }
+  }
 }
 
 /**
@@ -154,8 +188,9 @@ export function reduceScatterLinear(
     const sends = others.map((peer) => channel.send(slice(blocks[peer] as TypedArray, start, count), peer))
     return foldArrivals(channel, slice(own, start, count), kernel, sends, memory)
   }
-  if (longest <= UNDER_WAY * length) return foldPiece(0, longest)
-  const shape = { count: Math.ceil(longest / length), underWay: UNDER_WAY, length: others.length * length }
+  const underWay = underWayOf(channel)
+  if (longest <= underWay * length) return foldPiece(0, longest)
+  const shape = { count: Math.ceil(longest / length), underWay, length: others.length * length }
   return runPipeline(channel, own, shape, (index, memory) => foldPiece(index * length, length, memory))
 }
 

@@ -9,9 +9,9 @@ import { unboxed } from '../unboxed.ts'
 import { checkArray, isTypedArray, type TypedArray } from '../wire/types.ts'
 import { checkCut, checkOp, checkPartition, place } from './arguments.ts'
 import { assign, copyOf, describeValue, sameType } from './array.ts'
-import { blockOf, blocksOf, piecesOf, type Cut, type Partition } from './blocks.ts'
+import { blockOf, blocksOf, type Cut, type Partition } from './blocks.ts'
 import { SENT, boardFor, both, exchange, copyValue, unprepared, prepareOrCopy, type Channel } from './channel.ts'
-import { foldInOrder, handOverOf, swapOf } from './fold-order.ts'
+import { foldInOrder, handOverOf, scanRoundsOf, swapOf } from './fold-order.ts'
 import type { Kernel } from './kernels.ts'
 import { agreementOf, applyOp, describeOp, isBuiltIn, kernelFor, operandOf, type AnyOp, type Op } from './op.ts'
 import { dissemination, swapWithAll } from './patterns.ts'
@@ -23,6 +23,7 @@ import {
   reduceBinomialInto,
   reduceInPieces,
   reduceScatterLinear,
+  scanInPieces,
 } from './reduce-in-place.ts'
 import { foldShared } from './reduce-on-board.ts'
 import { sendToAll } from './scatter.ts'
@@ -277,20 +278,13 @@ export function exclusiveScan<T>(channel: Channel, value: T, op: Op<T>): Promise
 function runScan<T>(channel: Channel, value: T, op: Op<T>, operation: string): Promise<T> {
   checkOp(op)
   const own = copyValue(channel, operandOf(op, value))
-  const byElements = combineInPlace(op, own)
-  if (byElements !== undefined) return scanInPieces(channel, own as TypedArray, byElements) as Promise<T>
+  if (isTypedArray(own)) {
+    const kernel = kernelFor(op, own)
+    if (kernel !== undefined) return scanInPieces(channel, own, vectorKernel(kernel, own)).then(() => own)
+  }
   return scanRecursiveDoubling(channel, own, combineBy(channel, op)).then((result) =>
     settle(channel, result, !isBuiltIn(op), operation),
   ) as Promise<T>
-}
-
-/** A scan makes several copies of so many bytes. With fewer, the round trips to far hosts would count. */
-const SCAN_BYTES = 16 * 1024 * 1024
-
-/** @param combine puts its result into the higher operand, so each piece becomes its own result */
-async function scanInPieces(channel: Channel, work: TypedArray, combine: Combine): Promise<TypedArray> {
-  for (const piece of piecesOf(work, SCAN_BYTES)) await scanRecursiveDoubling(channel, piece, combine)
-  return work
 }
 
 /** Each rank gets the result of the rank before. */
@@ -315,28 +309,18 @@ export async function scanRecursiveDoubling(channel: Channel, value: unknown, co
   /** The fold of the ranks up to this one, and that of its run. An operator may change its operands. Of two ranks, each needs only one. */
   let prefix = value
   let whole = size > 2 ? copyValue(channel, value) : value
-  for (let span = 1; span < size; span *= 2) {
-    const partner = rank ^ span
-    if (partner >= size) continue
+  for (const { partner, sends, needsWhole } of scanRoundsOf(rank, size)) {
     const isUpper = partner < rank
-    const isNeeded = isPassedOn(rank, size, span)
-    const sent = !isUpper || isPassedOn(partner, size, span) ? channel.send(whole, partner) : SENT
-    if (!isUpper && !isNeeded) {
+    const sent = sends ? channel.send(whole, partner) : SENT
+    if (!isUpper && !needsWhole) {
       await sent
       continue
     }
     const received = await both(sent, channel.receive(partner))
-    if (isUpper) prefix = combine(isNeeded ? copyValue(channel, received) : received, prefix)
-    if (isNeeded) whole = combineWith(combine, whole, rank, received, partner)
+    if (isUpper) prefix = combine(needsWhole ? copyValue(channel, received) : received, prefix)
+    if (needsWhole) whole = combineWith(combine, whole, rank, received, partner)
   }
   return prefix
-}
-
-/** Whether a rank sends the result of its run in a round after that of `span`. */
-function isPassedOn(rank: number, size: number, span: number): boolean {
-  for (let later = 2 * span; later < size; later *= 2)
-    if ((rank & later) === 0 ? rank + later < size : isPassedOn(rank - later, size, later)) return true
-  return false
 }
 
 /** Combines two partial results, of which the first is that of lower ranks. */
@@ -351,17 +335,6 @@ function combineBy<T>({ rank }: Channel, op: Op<T>): Combine {
     } catch (error) {
       return failureOf(rank, describeOp(op), error)
     }
-  }
-}
-
-/** Combines arrays like this value into the higher operand; undefined if the operator has no kernel for them. */
-function combineInPlace(op: AnyOp, like: unknown): Combine | undefined {
-  const kernel = isTypedArray(like) ? kernelFor(op, like) : undefined
-  if (kernel === undefined) return undefined
-  const fold = vectorKernel(kernel, like as TypedArray)
-  return (lower, higher) => {
-    fold(lower as TypedArray, higher as TypedArray, higher as TypedArray)
-    return higher
   }
 }
 

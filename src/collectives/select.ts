@@ -7,6 +7,7 @@ export interface Facts {
   readonly size: number
   /** The length of the whole typed array, if all ranks know it; undefined for values, whose length only their owner knows. */
   readonly bytes?: number
+  readonly spansHosts?: boolean | undefined
 }
 
 /** True for calls for which an algorithm is better than those after it in the table. */
@@ -27,7 +28,8 @@ const TABLE = {
   barrier: { shared: withoutMessages, dissemination: otherwise },
   broadcast: {
     shared: withoutMessages,
-    chain: ({ size, bytes }) => size > 2 && bytes >= size * (size <= 8 ? 512 : 128) * KIB,
+    chain: ({ size, bytes, spansHosts }) =>
+      size > 2 && bytes >= size * (size <= 8 && spansHosts !== true ? 512 : 128) * KIB,
     binomial: otherwise,
   },
   scatter: { linear: otherwise },
@@ -98,9 +100,10 @@ export function prefersShared(
 export function select<C extends Collective>(collective: C, facts: Facts, forced?: Algorithms): ByMessages<C> {
   const wish: string | undefined = forced?.[collective]
   if (wish !== undefined && wish !== 'shared') return wish as ByMessages<C>
-  const { size, bytes = UNKNOWN } = facts
+  const { size, bytes = UNKNOWN, spansHosts } = facts
   const algorithms: Readonly<Record<string, Suits>> = TABLE[collective]
-  for (const name in algorithms) if (algorithms[name]?.({ size, bytes }) === true) return name as ByMessages<C>
+  for (const name in algorithms)
+    if (algorithms[name]?.({ size, bytes, spansHosts }) === true) return name as ByMessages<C>
   throw new Error(`bug: no algorithm suits ${collective}`)
 }
 

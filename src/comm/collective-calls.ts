@@ -62,6 +62,7 @@ export class CollectiveCalls {
   #broken: MpiError | undefined = undefined
   readonly #history: CallHistory
   readonly #scratch = new Scratch()
+  readonly #spansHosts: boolean
   readonly #verbs: Verbs
   readonly #boardSwitch: BoardSwitch | undefined
   /** By operation: the channel of the latest call, which the next one like it may use again. */
@@ -77,6 +78,7 @@ export class CollectiveCalls {
     endpoint.disagreement.register(id + 1, this.#history)
     const { hosts = [] } = context
     const count = new Set(hosts).size
+    this.#spansHosts = count > 1
     this.#verbs = count > 1 && count < hosts.length ? verbsByHosts(hosts, process.algorithms) : verbs
     // Around the board are all ranks of the job, in their order.
     if (id === WORLD && size > 1 && count < 2) this.#boardSwitch = new BoardSwitch(endpoint)
@@ -157,6 +159,7 @@ export class CollectiveCalls {
     this.#boardSwitch?.begun(context.id + 1, this.#calls)
     const boardSwitch = group === context ? this.#boardSwitch : undefined
     const channel = new CollectiveChannel(context, group, this.#scratch, boardSwitch, operation, signature)
+    channel.spansHosts = this.#spansHosts
     channel.call = this.#calls
     channel.limits =
       limits?.timeout === undefined ? limits : { ...limits, deadline: performance.now() + limits.timeout }
@@ -239,6 +242,7 @@ class CollectiveChannel implements Channel, Round {
   readonly signature: number
   readonly codec: Codec
   readonly algorithms: Algorithms | undefined
+  spansHosts = false
   /** Set for each call. */
   call = 0
   isOnBoard = false

@@ -149,10 +149,14 @@ export class Codec {
     })
   }
 
-  /** For a value that goes to several ranks: encodes it once, if that saves time. Returns what to send. Throws as `encode` does. */
-  prepareForMany(value: unknown): unknown {
+  /**
+   * For a value that goes to several ranks: encodes it once, if that saves time, or if it has more than `longBytes`. Returns what to send.
+   * Throws as `encode` does.
+   */
+  prepareForMany(value: unknown, longBytes = KEPT_BYTES): unknown {
     const isObject = typeof value === 'object' && !(value instanceof Prepared)
-    return (isObject ? this.#keepIfCostly(this.encode(value, 0)) : undefined) ?? value
+    const isLongText = typeof value === 'string' && value.length > longBytes
+    return (isObject || isLongText ? this.#keepIfCostly(this.encode(value, 0), longBytes) : undefined) ?? value
   }
 
   /** The same, but a value that is not prepared is copied. */
@@ -161,11 +165,11 @@ export class Codec {
     return this.#keepIfCostly(encoding) ?? this.#decodeCopy(encoding)
   }
 
-  #keepIfCostly({ type, bytes, body, rest, isLasting }: Encoding): Prepared | undefined {
+  #keepIfCostly({ type, bytes, body, rest, isLasting }: Encoding, longBytes = KEPT_BYTES): Prepared | undefined {
     if (isRaw(type)) return undefined
     const isCostly = type === Code.graph || (this.#encoder?.tagBytes ?? 0) > (ALLOCATING + bytes) / ENCODING
     // Each send would copy so long a message into new memory.
-    if (!isCostly && bytes <= KEPT_BYTES) return undefined
+    if (!isCostly && bytes <= longBytes) return undefined
     checkBytes(bytes)
     const whole = isLasting ? body : writePieces(newBytes(bytes), [body, ...rest])
     return new Prepared({ type, bytes, body: whole, rest: NO_REST, isLasting: true })

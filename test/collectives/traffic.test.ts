@@ -3,7 +3,7 @@ import { allgatherInto } from '../../src/collectives/allgather.ts'
 import { allreduceInto, reduceInto, reduceScatter, scan } from '../../src/collectives/reduce.ts'
 import { alltoallInto } from '../../src/collectives/alltoall.ts'
 import { barrier } from '../../src/collectives/barrier.ts'
-import { broadcastInto } from '../../src/collectives/broadcast.ts'
+import { broadcast, broadcastInto } from '../../src/collectives/broadcast.ts'
 import type { Channel } from '../../src/collectives/channel.ts'
 import { gatherInto } from '../../src/collectives/gather.ts'
 import { Op } from '../../src/collectives/op.ts'
@@ -69,6 +69,19 @@ describe('traffic', () => {
         await network.run((channel) => run(by(channel, { [collective]: algorithm }), new Uint8Array(bytes)))
         expect(network.traffic.bytes, `${size} ranks`).to.equal(expected(size, bytes))
       }
+    })
+  const long = new Uint8Array(2 << 20)
+  for (const [kind, value] of Object.entries({ array: long, object: { long }, text: 'x'.repeat(long.length) }))
+    it(`each host sends a long ${kind} of a broadcast only once`, async () => {
+      await new ChannelNetwork(8, 1).run(async (channel) => {
+        let bytes = 0
+        const send: Channel['send'] = (message, destination) => {
+          bytes += channel.codec.encode(message).bytes
+          return channel.send(message, destination)
+        }
+        await broadcast({ ...by(channel, {}), spansHosts: true, send }, value, 0)
+        expect(bytes).to.be.below(1.01 * long.length)
+      })
     })
   it('barrier takes ⌈log₂ p⌉ messages a rank', async () => {
     for (const size of SIZES) {

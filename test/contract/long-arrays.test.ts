@@ -53,6 +53,11 @@ async function reduceAll(comm: Communicator): Promise<void> {
   expectRepeated('reduceInto', value, rank === size - 1 ? sum : own)
 }
 
+async function scanSections(comm: Communicator): Promise<void> {
+  const own = shortOf(comm.rank)
+  expectRepeated('scan', await comm.scan(repeat(own, 4 * LENGTH), Op.sum), await comm.scan(own, Op.sum))
+}
+
 /** The blocks have other lengths, gaps, and the reverse order. The value of each rank lies in the block of another one. */
 async function gatherAll(comm: Communicator): Promise<void> {
   const { rank, size } = comm
@@ -77,6 +82,34 @@ async function gatherValues(comm: Communicator): Promise<void> {
   const all = comm.allgather(own)
   if (own instanceof Float64Array) own.fill(NaN)
   expect(isDeepStrictEqual(await all, ranks(comm.size).map(valueOf))).to.equal(true)
+}
+
+/** Values of each encoding, and one that looks like a description. The last segment of the arrays is short. */
+const BROADCAST: readonly (() => unknown)[] = [
+  () => repeat(shortOf(1)),
+  () => repeat(shortOf(2), 2 ** 18 + 2).subarray(1),
+  () => Buffer.from(repeat(shortOf(3), 2 ** 18).buffer, 3),
+  () => new DataView(repeat(shortOf(4), 2 ** 18).buffer),
+  () => repeat(shortOf(5), 2 ** 18).buffer,
+  () => 'Zürich €'.repeat(200_000),
+  () => ({ name: 'matrix', values: repeat(shortOf(6), 2 ** 18) }),
+  () => ranks(60_000).map((id) => ({ id, name: `number ${id}` })),
+  () => [/a graph/, ranks(5000).map((id) => `${id}`.repeat(100))],
+  () => ({ 'zmpi:encoding': [1, 8] }),
+]
+
+/** All calls run at once, from different roots, which change their arrays meanwhile. */
+async function broadcastAll(comm: Communicator): Promise<void> {
+  const calls = BROADCAST.map(async (make, index) => {
+    const root = index % comm.size
+    const value = comm.rank === root ? make() : undefined
+    const result = comm.broadcast(value, root)
+    if (value instanceof Float64Array) value.fill(NaN)
+    expect(isDeepStrictEqual(await result, make()), `value ${index}`).to.equal(true)
+  })
+  await Promise.all(calls)
+  const lists = await comm.allgather(ranks(5000).map((id) => ({ id, rank: comm.rank })))
+  expect(lists.map((list) => list.at(-1))).to.deep.equal(ranks(comm.size).map((rank) => ({ id: 4999, rank })))
 }
 
 async function run(
@@ -105,6 +138,14 @@ for (const { name, open } of NETWORKS)
     const isQuick = name === 'shared memory'
     for (const size of isQuick ? [1, 2, 3, 4, 5, 6, 7, 8, 9] : [4])
       it(`are reduced on ${size} ranks`, () => run(size, open, reduceAll))
+    for (const size of isQuick ? [1, 2, 3, 4, 5, 6, 7, 8, 9] : [4])
+      it(`are broadcast to ${size} hosts`, () => run(size, open, broadcastAll, { hosts: ranks(size) }))
+    for (const hosts of [
+      [0, 0, 0, 0, 0],
+      [0, 1, 0, 2, 1, 0, 0],
+    ])
+      it(`are broadcast on the hosts ${hosts.join()}`, () => run(hosts.length, open, broadcastAll, { hosts }))
+    if (isQuick) it('are scanned in several sections', () => run(4, open, scanSections))
     for (const hosts of PLACEMENTS) {
       if (isQuick) it(`are reduced on the hosts ${hosts.join()}`, () => run(hosts.length, open, reduceAll, { hosts }))
       it(`are gathered on the hosts ${hosts.join()}`, () => run(hosts.length, open, gatherAll, { hosts }))
