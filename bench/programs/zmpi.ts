@@ -29,6 +29,10 @@ async function time({ name }: Task, point: Point, loop: (rounds: number) => Prom
   }
 }
 
+async function slowest(seconds: readonly number[]): Promise<number[]> {
+  return [...(await world.allreduce(Float64Array.from(seconds), Op.max))]
+}
+
 /** Arrays arrive as fresh ones, as with raw channels; else in the receiver's own, as with mpi4py's and C's buffers. */
 const isFresh = process.env['BENCH_FRESH'] === '1'
 
@@ -68,7 +72,7 @@ async function broadcastValue(task: Task, point: Point): Promise<number[]> {
     for (let i = 0; i < rounds; i++) value = await world.broadcast(value, i % size)
   })
   checkEcho(task.payload, point.size, value)
-  return seconds
+  return slowest(seconds)
 }
 
 /** Each rank passes on the array that it has just received, as in a ring. */
@@ -126,7 +130,7 @@ async function collective(task: Task, point: Point): Promise<number[]> {
   const seconds = await time(task, point, async (rounds) => {
     for (let i = 0; i < rounds; i++) await operation()
   })
-  return [...(await world.allreduce(Float64Array.from(seconds), Op.max))]
+  return slowest(seconds)
 }
 
 /** Rank 0 changes or reads elements of an array that both ranks have, while rank 1 waits. */

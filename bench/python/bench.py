@@ -55,6 +55,9 @@ class Clock:
             else:
                 self.take_turn()
 
+    def slowest(self):
+        return [comm.allreduce(seconds, MPI.MAX) for seconds in self.seconds]
+
     def one_way(self):
         return [seconds / 2 for seconds in self.seconds]
 
@@ -112,7 +115,7 @@ def broadcast_value(payload, count, clock):
     for batch in clock.batches():
         for i, _ in enumerate(batch):
             value = comm.bcast(value, i % size)
-    return clock.seconds
+    return clock.slowest()
 
 
 def swap(nbytes, clock):
@@ -157,7 +160,7 @@ def collective(work, nbytes, clock):
     for batch in clock.batches():
         for _ in batch:
             operation()
-    return [comm.allreduce(seconds, MPI.MAX) for seconds in clock.seconds]
+    return clock.slowest()
 
 
 def remote(work, nbytes, clock):

@@ -15,8 +15,11 @@ export const HOSTS_GROUP = 'hosts'
 const KIB = 1024
 const MIB = KIB * KIB
 const HOSTS = [1, 2, 3]
-/** Ranks of a job on two hosts, and of one on three hosts. */
-const [TWO, TWELVE] = [2, 12]
+/** Hosts whose links carry 1 Gbit/s, so that the network counts, and not the cores. */
+const GIGABIT_HOSTS = [4, 5, 6, 7]
+const ALL_HOSTS = [...HOSTS, ...GIGABIT_HOSTS]
+/** Ranks of a job on two hosts, on the four slower ones, and on three hosts. */
+const [TWO, FOUR, TWELVE] = [2, 4, 12]
 /** Runs a command on a host, as ssh does. */
 const LOGIN = `${ROOT}bench/hosts.sh`
 
@@ -41,7 +44,7 @@ function makeHosts(): void {
   ip('link', 'add', bridge, 'type', 'bridge')
   ip('addr', 'add', `${network}.254/24`, 'dev', bridge)
   ip('link', 'set', bridge, 'up')
-  for (const host of HOSTS) {
+  for (const host of ALL_HOSTS) {
     const name = nameOf(host)
     ip('netns', 'add', name)
     ip('link', 'add', name, 'type', 'veth', 'peer', 'name', 'eth0', 'netns', name)
@@ -53,7 +56,7 @@ function makeHosts(): void {
 }
 
 function removeHosts(): void {
-  for (const words of [...HOSTS.map((host) => ['netns', 'del', nameOf(host)]), ['link', 'del', bridge]])
+  for (const words of [...ALL_HOSTS.map((host) => ['netns', 'del', nameOf(host)]), ['link', 'del', bridge]])
     try {
       ip(...words)
     } catch {
@@ -61,9 +64,21 @@ function removeHosts(): void {
     }
 }
 
-/** Two hosts with a rank each, or three hosts with four ranks each. */
+/** Limits a host's link in both directions. */
+function slowDown(name: string): void {
+  const limit = ['root', 'tbf', 'rate', '1gbit', 'burst', '256k', 'latency', '50ms']
+  execFileSync('tc', ['qdisc', 'replace', 'dev', name, ...limit], { stdio: 'pipe' })
+  execFileSync('tc', ['-n', name, 'qdisc', 'replace', 'dev', 'eth0', ...limit], { stdio: 'pipe' })
+}
+
+/** Two or four hosts with a rank each, or three hosts with four ranks each. */
 function hostsFor(ranks: number): string {
   makeHosts()
+  if (ranks === FOUR) {
+    const names = GIGABIT_HOSTS.map(nameOf)
+    for (const name of names) slowDown(name)
+    return names.join(',')
+  }
   return ranks === TWO ? `${nameOf(1)},${nameOf(2)}` : HOSTS.map((host) => `${nameOf(host)}:${ranks / 3}`).join(',')
 }
 
@@ -126,10 +141,18 @@ export function hostWorks(mode: Mode): Work[] {
     repeats,
     commands: { zmpi: zmpi(), 'zmpi zmq': zmpi('--transport', 'zmq'), 'zmpi tcp': zmpi('--insecure'), mpi4py },
   })
+  const gigabit = (name: string, title: string): Work => ({
+    ...work(name, `${title}, at 1 Gbit/s`, [MIB, 32 * MIB], mode === 'full' ? [FOUR] : []),
+    name: `gigabit-${name}`,
+    commands: { zmpi: zmpi(), mpi4py },
+  })
   return [
     work('pingpong', 'ping-pong, typed array, one way', [8, 8 * KIB, MIB], [TWO]),
     work('barrier', 'barrier, slowest rank', [8], [TWO]),
     work('allreduce', 'allreduce, slowest rank', [8, MIB], mode === 'short' ? [TWO] : [TWO, TWELVE]),
+    { ...gigabit('broadcast-value', 'broadcast of an object that holds a typed array'), payload: 'field' },
+    gigabit('reduce', 'reduce, slowest rank'),
+    gigabit('allreduce', 'allreduce, slowest rank'),
   ]
 }
 
