@@ -1,5 +1,5 @@
 import { expect } from 'chai'
-import { LateReceivers } from '../../../src/p2p/late-receivers.ts'
+import { LateReceivers } from '../../../src/p2p/outgoing.ts'
 
 const COLLECTIVE = { id: 9, signature: 7, granted: false }
 
