@@ -8,9 +8,10 @@ import * as fs from 'node:fs'
 import { readOr } from '../../errors.ts'
 import { ownRandom } from '../../globals.ts'
 import type { Body } from '../../wire/body.ts'
-import { Header, bodyBytes, isPieceGone } from '../../wire/header.ts'
+import { Header, bodyBytes, isPieceGone, isWanted } from '../../wire/header.ts'
 import { queued, type FastPath, type Packet, type QueuedPacket, type Receiver } from '../transport.ts'
 import type { Waiting } from '../waiting.ts'
+import { ChunkPool, Overflow, packetsOf, refill } from './overflow.ts'
 import { Contact, Presence, Sleep, pipeOf, writeWakeUp, type MappedSegment, type WakeUpPipe } from './rank-states.ts'
 import { RingReader, RingWriter, type RingMemory } from './ring.ts'
 
@@ -30,8 +31,6 @@ export class LocalPeer implements FastPath {
   readonly rank: number
   /** Number among the ranks of this host. */
   readonly index: number
-  /** Packets that have not left, oldest first. */
-  readonly backlog: QueuedPacket[] = []
   /** It is present, and there is a ring to it. */
   isConnected = false
   /** It has ended. Only the packets in its ring are still to be delivered. */
@@ -46,6 +45,10 @@ export class LocalPeer implements FastPath {
   readonly #sleep: Int32Array
   #ring: RingMemory | undefined
   #writer: RingWriter | undefined
+  #overflow: Overflow | undefined
+  /** Packets behind those of the overflow, oldest first. The first one waits for a ring, or is a piece that need not be copied. */
+  readonly #backlog: QueuedPacket[] = []
+  #incoming: RingMemory | undefined
   #reader: RingReader | undefined
   #pipe: number | undefined
   #readable: boolean | undefined
@@ -61,8 +64,10 @@ export class LocalPeer implements FastPath {
   }
 
   send(header: Header, body: ArrayBufferView | undefined): boolean {
+    // It may have emptied the overflow while this rank computed.
+    if (this.isBlocked && this.queued === 0) this.flush()
     const writer = this.#writer
-    if (writer === undefined || this.backlog.length > 0) return false
+    if (writer === undefined || this.isBlocked) return false
     try {
       if (!writer.write(header, body)) return false
       if (Atomics.load(this.#sleep, 0) === Sleep.asleep) this.wake()
@@ -120,17 +125,65 @@ export class LocalPeer implements FastPath {
     return this.#reader !== undefined
   }
 
+  /** True while packets must queue behind earlier ones. */
+  get isBlocked(): boolean {
+    return this.#backlog.length > 0 || this.#overflow?.isEmpty === false
+  }
+
+  /** The number of packets that are not in the ring yet. */
+  get queued(): number {
+    return this.#backlog.length + (this.#overflow?.packets ?? 0)
+  }
+
+  /** Keeps a packet that `send` has not taken. */
+  keep(header: Header, body: ArrayBufferView | undefined): void {
+    if (this.#backlog.length > 0 || !this.#write(header, body)) this.#backlog.push(queued(header, body))
+    else if (Atomics.load(this.#sleep, 0) === Sleep.asleep) this.wake()
+  }
+
   /** Writes what now fits of what waits. Returns false if nothing did. */
   flush(): boolean {
+    if (!this.isBlocked) return false
+    const hasMoved = this.#guarded(() => this.#overflow?.flush() === true)
     let sent = 0
-    for (const { header, body } of this.backlog) {
-      if (this.#writer?.write(header, isPieceGone(header, body) ? undefined : body) !== true) break
+    for (const { header, body } of this.#backlog) {
+      if (!this.#write(header, isPieceGone(header, body) ? undefined : body)) break
       sent++
     }
-    if (sent === 0) return false
-    this.backlog.splice(0, sent)
+    if (sent > 0) this.#backlog.splice(0, sent)
+    // Even if nothing has moved, because it may have found the overflow locked.
     if (Atomics.load(this.#sleep, 0) === Sleep.asleep) this.wake()
-    return true
+    return hasMoved || sent > 0
+  }
+
+  /** Fills the ring from it with the packets of its overflow, because it may compute. Returns false if none has moved. */
+  refill(): boolean {
+    const ring = this.#incoming
+    const pid = ring === undefined || packetsOf(ring) === 0 ? undefined : this.readablePid
+    if (ring === undefined || pid === undefined) return false
+    const read = (address: number, target: Uint8Array): boolean => this.#segment.native.read(pid, address, target)
+    const hasMoved = this.#guarded(() => refill(ring, this.#peers.chunks, read))
+    // It may have found the overflow locked, and its backlog may now have room.
+    this.wake()
+    return hasMoved
+  }
+
+  /** Puts a packet into the ring, or else into the overflow. Returns false if it must stay in the backlog. */
+  #write(header: Header, body: ArrayBufferView | undefined): boolean {
+    const [ring, writer] = [this.#ring, this.#writer]
+    if (ring === undefined || writer === undefined) return false
+    if (this.#overflow?.isEmpty !== false && writer.write(header, body)) return true
+    return !isWanted(header) && (this.#overflow ??= new Overflow(ring, writer, this.#peers.chunks)).add(header, body)
+  }
+
+  /** Ends the connection if shared memory holds invalid data. */
+  #guarded(move: () => boolean): boolean {
+    try {
+      return move()
+    } catch (error) {
+      this.#peers.lose(this, error, true)
+      return false
+    }
   }
 
   waitForRoom(): void {
@@ -163,8 +216,8 @@ export class LocalPeer implements FastPath {
   divert(): QueuedPacket[] {
     const { states, own } = this.#segment
     this.diverted = true
-    const packets = [...this.#unread(), ...this.backlog.splice(0)]
-    this.#writer = undefined
+    const packets = [...this.#unread(), ...(this.#overflow?.takeBack() ?? []), ...this.#backlog.splice(0)]
+    this.#writer = this.#overflow = undefined
     states.setContact(own, this.index, Contact.elsewhere)
     this.wake()
     return packets
@@ -173,7 +226,8 @@ export class LocalPeer implements FastPath {
   /** Maps the ring from it, which is ready. Throws if that is impossible. */
   openIncomingRing(): void {
     const { own, layout } = this.#segment
-    this.#reader = new RingReader(this.#segment.ring(this.index, own), this.rank, layout.job)
+    this.#incoming = this.#segment.ring(this.index, own)
+    this.#reader = new RingReader(this.#incoming, this.rank, layout.job)
   }
 
   /** Tells it that this rank has ended, if there is a ring between the two. */
@@ -236,9 +290,10 @@ export class LocalPeer implements FastPath {
 
   close(): void {
     this.closed = true
-    this.#reader = undefined
-    this.#writer = undefined
-    this.backlog.length = 0
+    this.#overflow?.close()
+    this.#reader = this.#incoming = undefined
+    this.#writer = this.#overflow = undefined
+    this.#backlog.length = 0
     if (this.#pipe !== undefined) fs.closeSync(this.#pipe)
     this.#pipe = undefined
   }
@@ -265,8 +320,8 @@ export class LocalPeer implements FastPath {
   }
 }
 
-function isDone({ backlog, isConnected, diverted }: LocalPeer): boolean {
-  return backlog.length === 0 && (isConnected || diverted)
+function isDone({ isBlocked, isConnected, diverted }: LocalPeer): boolean {
+  return !isBlocked && (isConnected || diverted)
 }
 
 export interface LocalPeersOptions {
@@ -295,6 +350,7 @@ export class LocalPeers {
   readonly segment: MappedSegment
   readonly receiver: Receiver
   readonly waiting: Waiting
+  readonly chunks: ChunkPool
   /** The packet that is being delivered. */
   readonly packet: Packet = {
     header: new Header(),
@@ -310,6 +366,7 @@ export class LocalPeers {
     this.segment = segment
     this.receiver = options.receiver
     this.waiting = waiting
+    this.chunks = new ChunkPool(segment.native, segment.layout.ringBytes)
     this.#options = options
     const members: (LocalPeer | undefined)[] = []
     options.neighbours.forEach((rank, index) => {
@@ -373,8 +430,15 @@ export class LocalPeers {
   }
 
   keep(neighbour: LocalPeer, header: Header, body: ArrayBufferView | undefined): void {
-    neighbour.backlog.push(queued(header, body))
-    if (neighbour.backlog.length === 1 && !this.#waiting.includes(neighbour)) this.#waiting.push(neighbour)
+    if (!neighbour.isBlocked && !this.#waiting.includes(neighbour)) this.#waiting.push(neighbour)
+    neighbour.keep(header, body)
+  }
+
+  /** Returns true if a ring has new packets. */
+  refill(): boolean {
+    let any = false
+    for (const source of this.sources) if (source.refill()) any = true
+    return any
   }
 
   flush(): boolean {

@@ -2,9 +2,9 @@
  * A queue of packets in memory that two processes share, with one producer and one consumer. It makes no system calls and
  * never waits; its owner polls.
  *
- * The first cache line (64 bytes) holds the consumer's position (0 until it moves), the second whether the producer waits for room. Then come the
- * records, each of whole cache lines: the 16 words of `wire/header`, then the body. The first word of a record stays zero until
- * the record is complete, so the consumer polls one word. If that is `WRAP`, the next record is at the start.
+ * The first cache line (64 bytes) holds the consumer's position (0 until it moves). The second holds whether the producer waits for room,
+ * and the words of `overflow.ts`. Then come the records, each of whole cache lines: the 16 words of `wire/header`, then the body. The first
+ * word of a record stays zero until the record is complete, so the consumer polls one word. If that is `WRAP`, the next record is at the start.
  */
 import { Destination, memoryOf, type Body, type Memory } from '../../wire/body.ts'
 import { HEADER_BYTES, bodyBytes, leadingWord, readHeader, writeTrailingWords, type Header } from '../../wire/header.ts'
@@ -15,6 +15,7 @@ const LINE = 64
 const START = 2 * LINE
 const HEAD_WORD = 0
 const WAITING_WORD = LINE / 4
+export const OVERFLOW_WORD = WAITING_WORD + 2
 /** The first word of a record that sends the consumer to the start. */
 const WRAP = 0x7fff_ffff
 /** The first record begins so many bytes before the end. V8 should see what happens there before it optimises both sides. */
@@ -73,6 +74,24 @@ export class RingWriter {
     return true
   }
 
+  get position(): number {
+    return this.#at
+  }
+
+  /** Goes on at the position of another writer. Returns false if no record can begin there. */
+  resumeAt(position: number): boolean {
+    const head = Atomics.load(this.#words, HEAD_WORD) || this.#memory.first
+    if (!this.#isPosition(position) || !this.#isPosition(head)) return false
+    this.#at = position
+    this.#head = head
+    this.#cleared = 0
+    return true
+  }
+
+  #isPosition(at: number): boolean {
+    return at % LINE === 0 && at >= START && at < this.#memory.end
+  }
+
   /** Asks to be woken when the consumer has made room. Try once more after this call, because it may just have done so. */
   wait(): void {
     Atomics.store(this.#words, WAITING_WORD, 1)
@@ -101,7 +120,7 @@ export class RingWriter {
     const place = this.#placeBefore(length, this.#head)
     if (place !== 0) return place
     const head = Atomics.load(this.#words, HEAD_WORD) || this.#memory.first
-    if (head % LINE !== 0 || head < START || head >= this.#memory.end) return 0
+    if (!this.#isPosition(head)) return 0
     this.#head = head
     return this.#placeBefore(length, head)
   }

@@ -15,7 +15,7 @@ import { openNameless, pathOf } from './memory-file.ts'
 
 const LINE = 64
 const MAGIC = 0x7a6d7073
-const VERSION = 9
+const VERSION = 10
 /** Cores that are counted, a bit for each. */
 export const MOST_CORES = 1024
 const CORES_BYTES = MOST_CORES / 8

@@ -105,7 +105,7 @@ export class SharedMemory implements Transport {
     if (neighbour === undefined) throw new RangeError(`rank ${peer} is not on the host of rank ${this.#options.rank}`)
     if (neighbour.send(header, body)) return
     if (neighbour.closed || neighbour.diverted) return
-    const first = neighbour.backlog.length === 0
+    const first = !neighbour.isBlocked
     this.#peers.keep(neighbour, header, body)
     if (!first) return
     this.#peers.flush()
@@ -167,15 +167,13 @@ export class SharedMemory implements Transport {
   }
 
   queued(peer: number): number {
-    return this.#peers.members[peer]?.backlog.length ?? 0
+    return this.#peers.members[peer]?.queued ?? 0
   }
 
   flush(isRead: (peer: number) => boolean): void {
     const word = new Int32Array(new SharedArrayBuffer(4))
     const waits = (neighbour: LocalPeer | undefined, mayAppear: boolean): boolean =>
-      neighbour !== undefined &&
-      (neighbour.backlog.length > 0 || isRead(neighbour.rank)) &&
-      neighbour.isAlive(mayAppear)
+      neighbour !== undefined && (neighbour.queued > 0 || isRead(neighbour.rank)) && neighbour.isAlive(mayAppear)
     // A rank that has not appeared may have ended without a message.
     const deadline = performance.now() + FLUSH_ABSENT
     const isOver = (): boolean =>
@@ -202,7 +200,7 @@ export class SharedMemory implements Transport {
     const isIdle = this.#peers.areIdle
     const hasArrived = this.#deliver(isIdle ? times : Math.min(times, FULL_POLLS), mayLeave)
     const hasLeft = !isIdle && this.#peers.flush()
-    return hasArrived || hasLeft || this.#serve()
+    return hasArrived || hasLeft || this.#serve() || (this.#peers.refill() && this.#deliver(1, mayLeave))
   }
 
   /** Short, because V8 compiles a function with such a loop early, together with all functions that it calls there. */

@@ -1,7 +1,14 @@
 import { expect } from 'chai'
 import type { Body } from '../../../src/wire/body.ts'
 import { Header, Kind } from '../../../src/wire/header.ts'
-import { RingMemory, RingReader, RingWriter, largestBody } from '../../../src/transport/shared-memory/ring.ts'
+import { ChunkPool, Overflow, refill } from '../../../src/transport/shared-memory/overflow.ts'
+import {
+  OVERFLOW_WORD,
+  RingMemory,
+  RingReader,
+  RingWriter,
+  largestBody,
+} from '../../../src/transport/shared-memory/ring.ts'
 
 const JOB = 4711
 const SOURCE = 3
@@ -340,5 +347,89 @@ describe('ring', () => {
         expect(taken).to.be.greaterThan(5)
       }
     })
+  })
+})
+
+describe('the overflow of a ring', () => {
+  const RING = 4096
+
+  /** Both sides of a ring. The producer's memory is a list of buffers, and `meanwhile` runs whenever the consumer reads it. */
+  function pair(meanwhile: () => void = () => {}) {
+    const { memory, writer, reader } = make(RING)
+    const buffers: Buffer[] = []
+    const pin = (length: number): { bytes: Buffer; address: number } => {
+      const bytes = Buffer.alloc(length, 0xee)
+      return { bytes, address: (buffers.push(bytes) - 1) * RING }
+    }
+    const read = (address: number, target: Uint8Array): boolean => {
+      meanwhile()
+      return buffers[Math.floor(address / RING)]?.copy(target, 0, address % RING) === target.length
+    }
+    const overflow = new Overflow(memory, writer, new ChunkPool({ pin }, RING))
+    const consumersPool = new ChunkPool({ pin }, RING)
+    const sent: Packet[] = []
+    let sequence = 0
+    const send = (length: number): boolean => {
+      const [header, bytes] = [head({ sequence, bytes: length }), new Uint8Array(length).fill(++sequence)]
+      const isTaken = (overflow.isEmpty && writer.write(header, bytes)) || overflow.add(header, bytes)
+      if (isTaken) sent.push({ header, bytes })
+      return isTaken
+    }
+    const receive = (): boolean => {
+      const packet = take(reader)
+      if (packet !== undefined) expectSame(packet, sent.shift())
+      return packet !== undefined
+    }
+    return { memory, buffers, overflow, sent, send, receive, refill: (by = read) => refill(memory, consumersPool, by) }
+  }
+
+  it('keeps the order whichever side moves the packets, and uses its chunks again', () => {
+    const below = random(1)
+    const send = (): unknown => both.sent.length < 40 && both.send(below(largestBody(RING) + 1))
+    const both: ReturnType<typeof pair> = pair(() => void (below(2) === 0 ? send() : both.overflow.flush()))
+    const steps = [send, send, both.receive, both.refill, () => both.overflow.flush()]
+    for (let step = 0; step < 30_000; step++) {
+      steps[below(steps.length)]?.()
+      if (step > 20_000) both.receive()
+    }
+    while (both.receive() || both.overflow.flush());
+    expect(both.sent).to.have.length(0)
+    expect(both.buffers.length).to.be.below(20)
+  })
+
+  it('refuses a packet when all chunks are in use, and the consumer gets all others by itself', () => {
+    const both = pair()
+    for (let packets = 0; both.send(800); packets++) expect(packets).to.be.below(2000)
+    while (both.receive() || both.refill());
+    expect(both.sent).to.have.length(0)
+  })
+
+  it('is left to the producer if its memory cannot be read', () => {
+    const both = pair()
+    for (let i = 0; i < 20; i++) both.send(800)
+    while (both.receive() || both.refill(() => false) || both.overflow.flush());
+    expect(both.sent).to.have.length(0)
+  })
+
+  it('gives nothing that was read after the producer had freed it', () => {
+    const both: ReturnType<typeof pair> = pair(() => both.overflow.close())
+    for (let i = 0; i < 20; i++) both.send(800)
+    while (both.receive());
+    expect(both.refill()).to.equal(false)
+  })
+
+  it('gives its packets back for another transport', () => {
+    const both = pair()
+    for (let i = 0; i < 20; i++) both.send(800)
+    const packets = both.overflow.takeBack().map(({ header, body }) => ({ header, bytes: body }))
+    while (both.receive());
+    expect(packets).to.deep.equal(both.sent)
+  })
+
+  it('refuses a position outside the ring', () => {
+    const both = pair()
+    for (let i = 0; i < 20; i++) both.send(800)
+    both.memory.words[OVERFLOW_WORD + 5] = RING
+    expect(() => both.refill()).to.throw('its ring is broken')
   })
 })
