@@ -4,6 +4,9 @@
  * Credit bounds how much a rank holds of messages that its program has not received. A sender takes credit for each
  * message. The receiver returns it when the program has received the message, with the next packet to the sender or, once
  * it owes half of all credit, in a packet of its own.
+ *
+ * A payload without credit stays at its sender. If the receiver cannot read it there, it moves only while the sender's event loop runs. So
+ * a sender that computes would delay its receiver in every round. After such a delay, the sender asks for a larger window.
  */
 import type { FastPath, PacketLimits, Transport } from '../transport/transport.ts'
 import { FLAG_FOLLOWED, FLAG_SYNCHRONOUS, Header, Kind } from '../wire/header.ts'
@@ -18,6 +21,8 @@ const LEAST_BYTES = MIB / 4
 const ALL_SLOTS = 2 ** 17
 const MOST_SLOTS = 2 ** 16
 const LEAST_SLOTS = 1024
+/** A header has 32 bits for credit. */
+const MOST_GROWTH = 2 ** 31
 
 /** The credit that each rank of a job gives to each other one. */
 export function creditOf(size: number): { windowBytes: number; windowSlots: number } {
@@ -33,14 +38,16 @@ export const OVERHEAD_BYTES = 512
 /**
  * The credit of one pair of ranks, in bytes and in messages ("slots"). Pure arithmetic.
  *
- * Invariant: bytes under way or unreceived + owed + available = `windowBytes`, and the same for slots. A message takes at
- * most half of the window, and half a window is returned at once. So a pair that has received everything can always send.
+ * Invariant: bytes under way or unreceived + owed + available = `windowBytes` + `growth`, and the same for slots. A whole message
+ * takes at most half of the first window, and so much is returned at once. So a pair that has received everything can always send.
  */
 export class Window {
   availableBytes: number
   availableSlots: number
   owedBytes = 0
   owedSlots = 0
+  /** Bytes by which the window for this rank's messages has grown. */
+  growth = 0
   readonly #halfBytes: number
   readonly #halfSlots: number
 
@@ -85,6 +92,16 @@ export class Window {
     return this.availableBytes - bytes >= 1.5 * this.#halfBytes && this.takePayload(bytes)
   }
 
+  /** Takes the credit for a payload of any length, if the window has grown and stays roomy. */
+  takeLong(bytes: number): boolean {
+    return this.growth > 0 && this.availableBytes - bytes >= this.#halfBytes / 2 && this.takePayload(bytes)
+  }
+
+  growTo(growth: number): void {
+    this.availableBytes += growth - this.growth
+    this.growth = growth
+  }
+
   get isRoomy(): boolean {
     return this.availableBytes >= this.#halfBytes / 2
   }
@@ -112,7 +129,7 @@ export class Window {
   refill(bytes: number, slots: number): boolean {
     this.availableBytes += bytes
     this.availableSlots += slots
-    return this.availableBytes <= 2 * this.#halfBytes && this.availableSlots <= 2 * this.#halfSlots
+    return this.availableBytes <= 2 * this.#halfBytes + this.growth && this.availableSlots <= 2 * this.#halfSlots
   }
 }
 
@@ -120,6 +137,8 @@ export interface Connecting {
   readonly transport: Transport
   readonly windowBytes: number
   readonly windowSlots: number
+  /** Bytes by which this rank may still let the windows of its peers grow. */
+  readonly spareCredit: { bytes: number }
   /** The header of the next packet. */
   readonly header: Header
 }
@@ -151,8 +170,12 @@ export class Connection {
   /** True once packets reach the other process even if this program computes. */
   isReached: boolean
   readonly #header: Header
+  readonly #spareCredit: Connecting['spareCredit']
+  /** The growth for which this rank has asked, and the growth that it has given to the peer. */
+  #growthAsked = 0
+  #growthGiven = 0
 
-  constructor(rank: number, { transport, windowBytes, windowSlots, header }: Connecting) {
+  constructor(rank: number, { transport, windowBytes, windowSlots, spareCredit, header }: Connecting) {
     const limits: PacketLimits = transport.limits(rank)
     const most = windowBytes / 2 - OVERHEAD_BYTES
     this.rank = rank
@@ -164,6 +187,7 @@ export class Connection {
     this.fastPath = transport.fastPath?.(rank)
     this.isOwn = this.isReached = rank === header.source
     this.#header = header
+    this.#spareCredit = spareCredit
   }
 
   /** Sends a whole message now. Returns false if it is too large, there is no credit for it, or an earlier one waits. */
@@ -211,6 +235,29 @@ export class Connection {
   /** Sends a packet that carries no message: an answer between two operations. */
   signal(kind: Kind, id = 0, peerId = 0, offset = 0, flags = 0): void {
     this.#send(kind, id, peerId, offset, flags, 0, undefined)
+  }
+
+  /** Asks for a window that has so many more bytes. */
+  askForGrowth(bytes: number): void {
+    const growth = Math.min(MOST_GROWTH, this.window.growth + bytes)
+    if (growth <= this.#growthAsked) return
+    this.#growthAsked = growth
+    this.signal(Kind.grow, 0, 0, growth)
+  }
+
+  /** Answers the peer's `askForGrowth` with as much as this rank can spare. */
+  protected giveGrowth(growth: number): void {
+    const bytes = Math.min(growth - this.#growthGiven, this.#spareCredit.bytes)
+    if (bytes <= 0) return
+    this.#spareCredit.bytes -= bytes
+    this.#growthGiven += bytes
+    this.signal(Kind.grown, 0, 0, this.#growthGiven)
+  }
+
+  /** The peer has left, so others may have its growth. */
+  protected reclaimGrowth(): void {
+    this.#spareCredit.bytes += this.#growthGiven
+    this.#growthGiven = 0
   }
 
   /** Tells in words how the ranks disagree on call number `call` of a context. */

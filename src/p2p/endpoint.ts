@@ -46,7 +46,7 @@ interface EndpointOptions {
   /** Bytes and messages that one peer may have under way to this rank. The same on every rank. @default see `creditOf` */
   readonly windowBytes?: number
   readonly windowSlots?: number
-  /** Bytes of messages that may be buffered here while their receivers do not receive. */
+  /** Bytes of messages that may be buffered here while their receivers do not receive. The windows of all peers may grow by as much. */
   readonly budgetBytes: number
   /** The connection to `peer` broke, or the peer sent what cannot be understood. */
   readonly onLost: Receiver['lost']
@@ -111,6 +111,7 @@ export class Endpoint implements Receiver {
       transport,
       windowBytes,
       windowSlots,
+      spareCredit: { bytes: budgetBytes },
       header: Object.assign(new Header(), { job, source: rank }),
       messages: this.inbox,
       disagreement: this.disagreement,
@@ -322,7 +323,7 @@ export class Endpoint implements Receiver {
 
   /** All ranks wait. Buffers the sends that wait for late receivers. True if there were any. */
   bufferSends(): boolean {
-    this.#open.lateReceivers.stopWaiting()
+    this.#open.collectivePatience = 0
     return [...this.peers].filter(({ sends }) => sends.bufferAll()).length > 0
   }
 
@@ -557,7 +558,7 @@ export class Endpoint implements Receiver {
   #tick(due: number): boolean {
     let isNeeded = false
     for (const peer of this.peers) if (peer.sends.tick(due)) isNeeded = true
-    return this.#open.lateReceivers.tick(performance.now()) || isNeeded
+    return isNeeded
   }
 
   /** The error for memory that another operation uses. */

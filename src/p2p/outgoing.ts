@@ -11,7 +11,7 @@ export const RECORD_BYTES = 1024
 /** Bytes of free pieces that are kept while nothing is buffered. */
 const KEPT_BYTES = 16 << 20
 /** Payloads of up to this length get a new array each, because V8 keeps such arrays within its heap. */
-const SMALL_BYTES = 64
+export const SMALL_BYTES = 64
 /** Pieces of up to `CUT_BYTES` are cut from slabs, because an ArrayBuffer for each would cost hundreds of bytes. */
 const SLAB_BYTES = 256 << 10
 const CUT_BYTES = 32 << 10
@@ -210,6 +210,8 @@ export const TICK = 10
 export const PATIENCE = 10
 /** After so many ticks, the clock has done everything that it can do for a send. */
 const SETTLED = PATIENCE + 3
+/** The program has computed if a tick takes so many milliseconds. The packets of that time are read within so many more ticks. */
+const [COMPUTATION, TICKS_TO_HEAR] = [30, 3]
 
 const NOTHING = new Uint8Array(0)
 
@@ -219,6 +221,9 @@ export class SendClock {
   readonly #transport: Transport
   readonly #onTick: (due: number) => boolean
   #timer: NodeJS.Timeout | undefined = undefined
+  #startedAt = 0
+  /** The latest tick in which the program has computed. */
+  #longTick = { number: 0, milliseconds: 0 }
 
   /** @param onTick called at the end of each tick, with its number. Returns whether the clock must go on. */
   constructor(transport: Transport, onTick: (due: number) => boolean) {
@@ -231,8 +236,16 @@ export class SendClock {
     return this.#timer === undefined || this.now - since >= SETTLED
   }
 
+  /** The milliseconds for which the program has blocked the event loop until a moment ago, or 0. */
+  get computation(): number {
+    const { number, milliseconds } = this.#longTick
+    const current = this.#timer === undefined ? 0 : performance.now() - this.#startedAt
+    return Math.max(current >= COMPUTATION ? current : 0, this.now - number <= TICKS_TO_HEAR ? milliseconds : 0)
+  }
+
   start(): void {
     if (this.#timer !== undefined) return
+    this.#startedAt = performance.now()
     this.#timer = setTimeout(() => this.#tick(), TICK)
     this.#timer.unref()
   }
@@ -244,96 +257,19 @@ export class SendClock {
 
   #tick(): void {
     this.#timer = undefined
+    const milliseconds = performance.now() - this.#startedAt
+    if (milliseconds >= COMPUTATION) this.#longTick = { number: this.now, milliseconds }
     // The answer for which a send waits may have arrived.
     this.#transport.poll()
     if (this.#onTick(this.now++)) this.start()
   }
 }
 
-type WatchedSend = Pick<Outgoing, 'id' | 'signature' | 'granted'>
-
-/** The limit at first, and at most, in milliseconds. */
-const [FIRST_LIMIT, LONGEST_LIMIT] = [10_000, 600_000]
-/** Of other sends, only the first to each rank wait, for so many milliseconds. That rank may be far away, or busy with opening a line. */
-const [FIRST_SENDS, FIRST_WAIT] = [4, 100]
-/** So many milliseconds between two ticks count as a computation. */
-const COMPUTATION = 50
-/** If a receiver has asked for a payload during a computation, this rank knows that so many ticks later. */
-const TICKS_TO_HEAR = 3
-
-/**
- * Decides how long a send waits for a late receiver that cannot read this rank's memory, such as one on another host.
- *
- * A buffered payload reaches that receiver only while this rank's event loop runs. So if the program computes after the send, the receiver
- * waits for the end of that computation, and the two ranks work one after the other. Therefore a collective waits for the receiver, which
- * must call it anyway. But some programs need the buffer, because the receiver first waits for something that the sender does later. So the
- * wait has a limit:
- *
- *  1. At first it is some seconds.
- *  2. When a wait was in vain, later collectives do not wait.
- *  3. When a computation has then delayed a receiver, they wait for as long as it took. The more waits were in vain, the more such delays
- *     are ignored first.
- */
-export class LateReceivers {
-  #limit = FIRST_LIMIT
-  #waitsInVain = 0
-  #delaysToIgnore = 0
-  /** Buffered sends of collectives that need this rank's event loop. */
-  readonly #buffered = new Set<WatchedSend>()
-  /** The latest computation, and the sends that were buffered meanwhile. */
-  #computation: { readonly milliseconds: number; readonly sends: WatchedSend[]; ticks: number } | undefined = undefined
-  #tickedAt = 0
-
-  /** The milliseconds for which a send waits before it is buffered. */
-  limitOf({ id, signature }: WatchedSend): number {
-    if (signature !== 0) return this.#limit
-    return id <= FIRST_SENDS ? FIRST_WAIT : 0
-  }
-
-  /** The receiver has not come in time. @param now in milliseconds */
-  buffered(send: WatchedSend, now: number): void {
-    if (send.signature === 0) return
-    this.stopWaiting()
-    if (this.#buffered.size === 0) this.#tickedAt = now
-    this.#buffered.add(send)
-  }
-
-  /** A wait was in vain, on this rank or on another one. */
-  stopWaiting(): void {
-    // Sends that have waited together count once.
-    if (this.#limit === 0) return
-    this.#limit = 0
-    this.#delaysToIgnore = 2 ** this.#waitsInVain++ - 1
-  }
-
-  over(send: WatchedSend): void {
-    this.#buffered.delete(send)
-  }
-
-  /** The event loop runs. Returns true while further ticks are needed. */
-  tick(now: number): boolean {
-    const milliseconds = now - this.#tickedAt
-    this.#tickedAt = now
-    if (milliseconds >= COMPUTATION && this.#buffered.size > 0)
-      this.#computation = { milliseconds, sends: [...this.#buffered], ticks: 0 }
-    const computation = this.#computation
-    if (computation === undefined) return this.#buffered.size > 0
-    const hasDelayed = computation.sends.some(({ granted }) => granted)
-    if (hasDelayed) this.#delayed(computation.milliseconds)
-    if (hasDelayed || ++computation.ticks === TICKS_TO_HEAR) this.#computation = undefined
-    return true
-  }
-
-  #delayed(milliseconds: number): void {
-    if (this.#delaysToIgnore > 0) this.#delaysToIgnore--
-    else this.#limit = Math.min(LONGEST_LIMIT, Math.max(this.#limit, milliseconds))
-  }
-}
-
 /** A send is over when its receiver has the message. Its promise may have resolved before, because the payload is buffered here. */
 export class OpenSends {
   readonly clock: SendClock
-  readonly lateReceivers = new LateReceivers()
+  /** For how many ticks a collective waits for a late receiver, see `PeerSends`. */
+  collectivePatience = 10_000 / TICK
   readonly #outstanding: Outstanding
   readonly #buffer: SendBuffer
   #open = 0
@@ -360,7 +296,6 @@ export class OpenSends {
     const { budget, copy } = send
     send.budget = 0
     this.#buffer.cede(budget)
-    if (budget > 0) this.lateReceivers.over(send)
     if (copy !== undefined) this.#buffer.release(copy)
     this.#open--
     if (!send.isResting) this.#outstanding.end()
@@ -378,12 +313,10 @@ export class OpenSends {
     send.detach(this.#buffer)
   }
 
-  /** Buffers the payload. Returns false if there is no room. */
+  /** Takes room for a copy of the payload from the budget. Returns false if there is none. */
   reserve(send: Outgoing): boolean {
     send.budget = this.#buffer.reserve(send.bytes)
-    if (send.budget === 0) return false
-    this.detach(send)
-    return true
+    return send.budget > 0
   }
 
   /** This process may end although nobody has received the message: it is its own. */

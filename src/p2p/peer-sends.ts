@@ -12,13 +12,13 @@
  *               transport needs no event loop for that. Else it is copied. If the receiver can read the copy by itself, it is told the
  *               address. Ranks that wait for each other in their sends do not wait for that moment, see `SendCycles`.
  *
- * So a send waits for long only if credit and buffer are used up, or if a copy would delay its receiver, see `LateReceivers`.
+ * So a send waits for long only if credit and buffer are used up, or if a copy would delay its receiver, see `#patienceOf`.
  */
 import { FLAG_FREED, FLAG_LAST, FLAG_SYNCHRONOUS, Kind } from '../wire/header.ts'
 import { halfOf } from './arrival.ts'
 import type { Connection } from './connection.ts'
 import { endedError, freedError, spoiledError, type CallSites } from './operation.ts'
-import { PATIENCE, TICK, type OpenSends, type Outgoing } from './outgoing.ts'
+import { PATIENCE, SMALL_BYTES, TICK, type OpenSends, type Outgoing } from './outgoing.ts'
 import { EntryList } from './matching.ts'
 
 /** For how many ticks the first large messages wait until their receiver has started, and then until it answers. */
@@ -26,11 +26,17 @@ const TICKS_TO_START = 100
 const TICKS_TO_ANSWER = 10
 /** A payload of so many bytes waits for a quicker way that is being opened. All payloads to a peer together wait for so many ticks. */
 const [BYTES_TO_DEFER, TICKS_TO_OPEN] = [8 << 20, PATIENCE]
+/** So many of the first sends to a rank wait longer for it. */
+const FIRST_SENDS = 4
+/** A long payload that leaves unasked takes a slower way. That pays only if the program computes so much that it sends less than this. */
+const BYTES_PER_MILLISECOND = 100_000
 const WITHDRAWN = 'its message was withdrawn'
 
 /** Collectives do not count: they post their receives before they wait. */
 const awaitsMatch = ({ id, signature, granted, settled }: Outgoing): boolean =>
   id !== 0 && signature === 0 && !granted && !settled
+
+const totalBytes = (sends: readonly Outgoing[]): number => sends.reduce((sum, { bytes }) => sum + bytes, 0)
 
 export class PeerSends {
   readonly #connection: Connection
@@ -48,11 +54,15 @@ export class PeerSends {
   readonly #postponed = new Set<Outgoing>()
   /** Sends that wait for a quicker way, with the numbers of the receives that have asked for them. */
   readonly #deferred = new Map<Outgoing, number>()
+  /** Buffered sends whose long payloads need this rank's event loop. */
+  readonly #withheld = new Set<Outgoing>()
+  /** The time at which all long payloads so far would have left at `BYTES_PER_MILLISECOND`. Kept only if the window has grown. */
+  #busyUntil = 0
   #ticksToOpen = TICKS_TO_OPEN
   /** True if credit has run out and the peer has not answered for a moment. Then sends are announced at once. */
   #isStalled = false
   /** The tick of the peer's last answer, and the tick in which this rank noticed that the peer had started. */
-  #answeredAt = -Infinity
+  #answeredAt = 0
   #startedAt = -1
   #nextId = 1
 
@@ -91,6 +101,7 @@ export class PeerSends {
 
   /** A tick of the clock is over. Returns true while there is a send for which the clock must go on. */
   tick(due: number): boolean {
+    this.#noteDelay()
     if (this.#deferred.size > 0) this.#resumeDeferred()
     for (const send of this.#unsettled) {
       if (send.turn < due && send.id !== 0 && !this.#isExpected(send, due))
@@ -98,7 +109,7 @@ export class PeerSends {
       if (send.settled) this.#unsettled.delete(send)
     }
     const { first } = this.#waiting
-    if (first !== undefined) {
+    if (first !== undefined && !this.#isExpected(first, due)) {
       // While the receiver answers, it returns credit. Announcements would only make later messages slower.
       const isSilent = first.turn < due && this.#answeredAt < due - PATIENCE
       if (isSilent || first.turn < due - PATIENCE) {
@@ -108,7 +119,7 @@ export class PeerSends {
         this.#isStalled = isSilent
       }
     }
-    return this.#unsettled.size > 0 || this.#waiting.size > 0 || this.#deferred.size > 0
+    return this.#unsettled.size > 0 || this.#waiting.size > 0 || this.#deferred.size > 0 || this.#withheld.size > 0
   }
 
   /** True while the program waits for a send that the receiver has not matched. */
@@ -162,6 +173,7 @@ export class PeerSends {
     }
     const isSupplied = send.isSent && !send.granted
     send.granted = true
+    this.#noteDelay()
     // The peer had sent the grant before it received the offer, unless it could not use the offer.
     const isCrossed = send.isOffered && !inPackets
     if (isSupplied || isCrossed || send.bytes === 0) return undefined
@@ -183,6 +195,7 @@ export class PeerSends {
     this.#noteAnswer()
     const send = this.#announced.get(id)
     if (send === undefined) return `completion of unknown operation ${id}`
+    this.#noteDelay()
     this.#forget(send)
     this.#open.over(send)
     if (send.isIntact) send.resolve()
@@ -210,8 +223,10 @@ export class PeerSends {
       this.#connection.isBlocked = this.#waiting.size > 0
       send.reject(error(WITHDRAWN))
     } else if (!send.isIntact) this.#withdraw(send, spoiledError(send, this.#sites.of(send)))
-    else if (send.hasLeft || this.#open.reserve(send)) send.reject(error('its message can still be received'))
-    else this.#withdraw(send, error(WITHDRAWN))
+    else if (send.hasLeft || this.#open.reserve(send)) {
+      if (!send.hasLeft) this.#open.detach(send)
+      send.reject(error('its message can still be received'))
+    } else this.#withdraw(send, error(WITHDRAWN))
   }
 
   abandon(error: (send: Outgoing) => Error): void {
@@ -314,6 +329,7 @@ export class PeerSends {
     const { bytes, synchronous } = send
     if (!connection.window.takeAnnouncement()) return false
     this.#number(send)
+    if (connection.window.growth > 0) this.#notePace(bytes)
     const isFollowed = this.#mayFollow(send) && connection.window.takeSpare(bytes)
     connection.announce(send, isFollowed)
     if (isFollowed) this.#follow(send, connection.pieceBytes)
@@ -364,7 +380,7 @@ export class PeerSends {
     }
   }
 
-  /** True if an announced message should wait for its receiver rather than be buffered: the receiver may be starting. */
+  /** True if a message should wait for its receiver rather than be buffered: the receiver may be starting. */
   #isExpected({ body, turn }: Outgoing, tick: number): boolean {
     const { rank, transport, sequenceIn } = this.#connection
     if (sequenceIn > 0) return tick - turn < TICKS_TO_START && this.#isConnecting
@@ -378,19 +394,25 @@ export class PeerSends {
   /** The receiver has not asked for the payload of an announced message for so many ticks. */
   #bufferUnlessAwaited(send: Outgoing, ticks: number): void {
     if (this.#goesWithoutCopy(send)) return
-    const { lateReceivers, clock } = this.#open
-    if (!this.#mayAwaitReceiver(send)) this.#buffer(send)
-    else if (ticks * TICK >= lateReceivers.limitOf(send) && this.#buffer(send)) {
-      lateReceivers.buffered(send, performance.now())
-      clock.start()
-    }
+    const patience = this.#patienceOf(send)
+    if (ticks < patience || !this.#buffer(send)) return
+    if (send.signature !== 0 && patience > 0) this.#open.collectivePatience = 0
   }
 
-  /** Ranks may flood each other with small messages before they receive, and a wait could use up the time of a limit. */
-  #mayAwaitReceiver({ signature, bytes, body, isLimited }: Outgoing): boolean {
+  /**
+   * For how many ticks a send waits for a late receiver that cannot read this rank's memory, because a copy could delay that receiver.
+   *
+   * The receiver of a collective must call it anyway. But in some programs it first waits for something that the sender does later. So
+   * after one wait in vain, collectives wait no more, until a copy has delayed a receiver. The receiver of the first other sends may be
+   * far away, or busy with opening a line.
+   */
+  #patienceOf({ id, signature, bytes, body, isLimited }: Outgoing): number {
     const { rank, transport, eagerLimit, isOwn } = this.#connection
-    if (isOwn || isLimited || (signature === 0 && bytes <= eagerLimit)) return false
-    return transport.expose?.(rank, body, true) === undefined
+    // Ranks may flood each other with small messages before they receive, and a wait could use up the time of a limit.
+    if (isOwn || isLimited || (signature === 0 && bytes <= eagerLimit)) return 0
+    if (transport.expose?.(rank, body, true) !== undefined) return 0
+    if (signature !== 0) return this.#open.collectivePatience
+    return id <= FIRST_SENDS ? PATIENCE : 0
   }
 
   /** Sends the payload of an announced message if the transport takes it unasked. Returns false if the send needs the buffer instead. */
@@ -406,19 +428,60 @@ export class PeerSends {
   /** Returns false if the buffer has no room. */
   #buffer(send: Outgoing): boolean {
     if (!this.#open.reserve(send)) return false
+    const { eagerLimit, pieceBytes, window, isOwn } = this.#connection
+    const isLong = send.bytes > eagerLimit
+    if (isLong && this.#backlog <= window.growth && window.takeLong(send.bytes)) {
+      // The transport's copy takes the room in the budget.
+      this.#follow(send, pieceBytes)
+      this.#open.discard(send)
+      return true
+    }
+    this.#open.detach(send)
     send.resolve()
-    if (this.#connection.isOwn) this.#open.rest(send)
+    if (isOwn) this.#open.rest(send)
     else this.#offer(send)
+    if (isLong && !isOwn && !send.isOffered) this.#withheld.add(send)
     return true
   }
 
-  /** Lets the receiver of a large buffered payload read it by itself: this rank may compute by then. */
+  /** The bytes by which the program is ahead of `BYTES_PER_MILLISECOND`. */
+  get #backlog(): number {
+    return Math.max(0, this.#busyUntil - performance.now()) * BYTES_PER_MILLISECOND
+  }
+
+  #notePace(bytes: number): void {
+    // A burst is forgotten soon.
+    const backlog = Math.min(this.#backlog, this.#connection.window.growth) + bytes
+    this.#busyUntil = performance.now() + backlog / BYTES_PER_MILLISECOND
+  }
+
+  /**
+   * Finds out whether the receiver has waited for withheld payloads while the program computed. Then this rank asks for a window in which
+   * they would have left. If they belong to a collective, later ones wait for as long as the computation took.
+   */
+  #noteDelay(): void {
+    const computation = this.#withheld.size === 0 ? 0 : this.#open.clock.computation
+    if (computation === 0) return
+    const sends = [...this.#withheld]
+    const delayed = sends.filter(({ granted }) => granted)
+    if (delayed.length === 0 || totalBytes(delayed) > computation * BYTES_PER_MILLISECOND) return
+    this.#withheld.clear()
+    if (delayed.some(({ signature }) => signature !== 0))
+      this.#open.collectivePatience = Math.max(this.#open.collectivePatience, computation / TICK)
+    if (this.#connection.unaskedLimit === 0) return
+    // The other payloads may be a flood. So the window grows for them in steps.
+    const step = 4 * Math.max(totalBytes(delayed), this.#connection.window.growth)
+    this.#connection.askForGrowth(Math.min(step, totalBytes(sends)))
+  }
+
+  /** Lets the receiver of a buffered payload read it by itself: this rank may compute by then. */
   #offer(send: Outgoing, flags = 0): void {
     const { rank, transport } = this.#connection
     const { id, body, bytes } = send
-    const address = bytes === 0 || this.#small.has(send) ? undefined : transport.expose?.(rank, body, true)
+    const address = bytes <= SMALL_BYTES ? undefined : transport.expose?.(rank, body, true)
     if (address === undefined) return
     send.isOffered = true
+    this.#small.delete(send)
     this.#connection.signal(Kind.expose, id, 0, address, flags)
   }
 
@@ -454,6 +517,7 @@ export class PeerSends {
     this.#announced.delete(send.id)
     this.#postponed.delete(send)
     this.#deferred.delete(send)
+    this.#withheld.delete(send)
     this.#small.delete(send)
   }
 }

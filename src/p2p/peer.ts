@@ -85,6 +85,7 @@ export class Peer extends Connection {
     this.isBlocked = true
     this.#flushed?.()
     this.transport.drop(this.rank)
+    this.reclaimGrowth()
     this.sends.abandon(sendError)
     return true
   }
@@ -152,6 +153,13 @@ export class Peer extends Connection {
         this.#messages.withdrawn(this, id)
         return undefined
       case Kind.credit:
+        return undefined
+      case Kind.grow:
+        this.giveGrowth(header.offset)
+        return undefined
+      case Kind.grown:
+        this.window.growTo(header.offset)
+        if (this.needsCredit) this.sends.refilled()
         return undefined
       case Kind.flush:
         this.signal(Kind.flushed)

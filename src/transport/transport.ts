@@ -44,8 +44,8 @@ export interface PacketLimits {
    */
   readonly followedBytes: number
   /**
-   * The largest payload that reaches the peer without a turn of this process's event loop. So it leaves before the receiver asks for it
-   * if that is silent, and `send` resolves. @default 0
+   * Above 0 if packets reach the peer without a turn of this process's event loop. A payload of up to this length then leaves unasked
+   * if the receiver is silent, and `send` resolves. A longer one needs a window that has grown. @default 0
    */
   readonly unaskedBytes?: number
   /** True if a quicker way to the peer was offered, and is not open. */

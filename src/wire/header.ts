@@ -14,7 +14,7 @@ import { byteLengthOf } from './types.ts'
 export const HEADER_BYTES = 64
 export const HEADER_WORDS = HEADER_BYTES / 4
 const MAGIC = 0x5a4d // "ZM"
-export const PROTOCOL_VERSION = 10
+export const PROTOCOL_VERSION = 11
 
 export const Kind = Object.freeze({
   /** A whole message: envelope and payload. */
@@ -59,9 +59,13 @@ export const Kind = Object.freeze({
   failed: 14,
   /** Receiver to sender: I wait in a send of my own, and have no receive for what you have announced. */
   sending: 15,
+  /** Sender to receiver: I need a window that is `offset` bytes larger than at first. */
+  grow: 16,
+  /** The answer to grow, if there is room: your window is `offset` bytes larger than at first. */
+  grown: 17,
 } as const)
 export type Kind = (typeof Kind)[keyof typeof Kind]
-export const LAST_KIND = 15
+export const LAST_KIND = 17
 
 /** Flag: the sender wants `done` as soon as the message is matched. */
 export const FLAG_SYNCHRONOUS = 1

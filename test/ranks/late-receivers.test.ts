@@ -1,4 +1,4 @@
-/** Ranks that cannot read each other's memory get a buffered message only while the event loop of its sender runs. */
+/** A receiver should not wait for the end of a computation that its sender has begun after the send. */
 import { expect } from 'chai'
 import { fileURLToPath } from 'node:url'
 import { zmpirun, type RunResult } from '../support/zmpirun.ts'
@@ -16,6 +16,21 @@ describe('late receivers @more', function () {
   for (const options of [HOSTS, ['--transport', 'zmq']])
     it(`get long arrays although the sender computes after its call, with ${options.join(' ')}`, async () => {
       expect(await run(options, 'late-receiver')).to.include({ stderr: '', code: 0 })
+    })
+
+  for (const [count, bytes, what] of [
+    [200, 8000, 'a ring'],
+    [1000, 8000, 'their credit'],
+  ] as const)
+    it(`on the sender's host get more small messages than ${what} holds, although the sender computes`, async () => {
+      const result = await run([], 'computing-sender', `${count}`, `${bytes}`)
+      expect(result).to.include({ stdout: 'moved\nmoved\nmoved\n', stderr: '', code: 0 })
+    })
+
+  for (const options of [HOSTS, ['--transport', 'zmq']])
+    it(`wait only once for a sender of long messages that computes, with ${options.join(' ')}`, async () => {
+      const result = await run(options, 'computing-sender', '2', '6000000')
+      expect(result).to.include({ stdout: 'waited\nmoved\nmoved\n', stderr: '', code: 0 })
     })
 
   for (const [how, waits, title] of [

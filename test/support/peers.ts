@@ -34,6 +34,7 @@ export function makePeers(transport: Transport, budgetBytes = 1 << 20): TestPeer
     transport,
     windowBytes: 1 << 20,
     windowSlots: 16,
+    spareCredit: { bytes: budgetBytes },
     header: new Header(),
     messages: { eager: () => {}, announce: () => undefined, withdrawn: () => {} },
     disagreement,

@@ -17,4 +17,9 @@ export interface Keys {
 /** `none` must be written out, so that forgotten keys never mean an unprotected socket. */
 export type Protection = Keys | 'none'
 
-export const ZEROMQ_LIMITS: PacketLimits = { eagerBytes: 1 << 20, fragmentBytes: 8 << 20, followedBytes: 0 }
+export const ZEROMQ_LIMITS: PacketLimits = {
+  eagerBytes: 1 << 20,
+  fragmentBytes: 8 << 20,
+  followedBytes: 0,
+  unaskedBytes: 1 << 20,
+}

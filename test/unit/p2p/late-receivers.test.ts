@@ -1,49 +1,147 @@
 import { expect } from 'chai'
-import { LateReceivers } from '../../../src/p2p/outgoing.ts'
+import { Outgoing } from '../../../src/p2p/outgoing.ts'
+import type { PacketLimits } from '../../../src/transport/transport.ts'
+import { bodyOf } from '../../../src/wire/body.ts'
+import { Header, Kind } from '../../../src/wire/header.ts'
+import { makePeers } from '../../support/peers.ts'
+import { scope } from '../../support/scripted-peer.ts'
+import { SilentTransport } from '../../support/silent-transport.ts'
 
-const COLLECTIVE = { id: 9, signature: 7, granted: false }
+const MIB = 1 << 20
 
-describe('the wait for late receivers', () => {
-  let late: LateReceivers
-  let now: number
+class ToOtherHosts extends SilentTransport {
+  override limits(): PacketLimits {
+    return { eagerBytes: MIB / 4, fragmentBytes: MIB, followedBytes: 0, unaskedBytes: MIB / 4 }
+  }
+}
 
-  beforeEach(() => {
-    late = new LateReceivers()
-    now = 1000
-  })
+/** A rank whose peers cannot read its memory. Its time passes only when it computes. */
+class Rank {
+  static now = 0
+  readonly transport = new ToOtherHosts()
+  readonly made = makePeers(this.transport, 64 * MIB)
+  readonly peer = this.made.peers.get(1)
+  /** The ticks for which the latest send has waited. */
+  ticks = 0
 
-  /** A send is buffered, the program computes, and some ticks later the receiver asks. Returns the limit of the next collective. */
-  function compute(milliseconds: number, ticks = 1, signature = 7): number {
-    const send = { ...COLLECTIVE, signature }
-    late.buffered(send, now)
-    now += milliseconds
-    for (let tick = 0; tick < ticks; tick++, now += 10) late.tick(now)
-    send.granted = true
-    late.over(send)
-    while (late.tick(now)) now += 10
-    now += 5000
-    return late.limitOf(COLLECTIVE)
+  constructor() {
+    this.peer.sequenceIn = 1
   }
 
-  it('is long for a collective, short for the first sends to a rank, and none for later ones', () => {
-    expect(late.limitOf(COLLECTIVE)).to.equal(10_000)
-    expect([1, 4, 5].map((id) => late.limitOf({ id, signature: 0, granted: false }))).to.deep.equal([100, 100, 0])
+  /** Sends to a receiver that does not come. */
+  send(bytes: number, signature = 0): Outgoing {
+    const message = { context: 0, tag: 0, type: 1, bytes, signature, body: new Uint8Array(bytes), rest: [] }
+    const send = new Outgoing({
+      peer: this.peer,
+      ...message,
+      synchronous: false,
+      scope,
+      operation: 'send',
+      site: undefined,
+    })
+    this.peer.sends.begin(send, true)
+    for (this.ticks = 0; !send.settled && this.ticks < 5000;) this.peer.sends.tick(++this.ticks)
+    return send
+  }
+
+  /** Computes, and then finds that the receiver has asked for a payload. */
+  delay({ id }: Outgoing, milliseconds: number): void {
+    Rank.now += milliseconds
+    this.peer.sends.grant(id, 1, false, 0)
+  }
+
+  arrive(fields: Partial<Header>, source = 1): void {
+    const peer = this.made.peers.get(source)
+    const header = Object.assign(new Header(), fields, { sequence: peer.sequenceIn })
+    expect(peer.packet(header, bodyOf(new Uint8Array(0)))).to.equal(undefined)
+  }
+
+  /** The MiB that its packets of a kind have named. */
+  said(kind: Kind): number[] {
+    return this.transport.sent.filter((header) => header.kind === kind).map(({ offset }) => offset / MIB)
+  }
+}
+
+describe('a sender whose receiver is late', () => {
+  let rank: Rank
+
+  beforeEach(() => {
+    performance.now = () => Rank.now
+    rank = new Rank()
   })
 
-  it('does not change by sends outside collectives', () => {
-    expect(compute(30_000, 1, 0)).to.equal(10_000)
+  afterEach(() => void Reflect.deleteProperty(performance, 'now'))
+
+  it('waits longer in its first four sends', () => {
+    const ticks = Array.from({ length: 5 }, () => rank.send(MIB) && rank.ticks)
+    expect(ticks).to.deep.equal([10, 10, 10, 10, 1])
   })
 
-  it('is given up after a wait in vain if the program does not compute, or the receiver comes still later', () => {
-    expect([compute(10), compute(10), compute(30_000, 20)]).to.deep.equal([0, 0, 0])
+  it('waits once in a collective, and again for as long as a copy has delayed the receiver', () => {
+    const first = rank.send(MIB, 7)
+    expect(rank.ticks).to.equal(1000)
+    rank.send(MIB, 7)
+    expect(rank.ticks).to.equal(1)
+    rank.delay(first, 30_000)
+    rank.send(MIB, 7)
+    expect(rank.ticks).to.equal(3000)
   })
 
-  it('becomes as long as a computation that has delayed a receiver, but more and more seldom', () => {
-    const limits = Array.from({ length: 7 }, () => compute(30_000))
-    expect(limits).to.deep.equal([30_000, 0, 30_000, 0, 0, 0, 30_000])
+  it('asks for a window for the payloads that it has kept, but not for a whole flood', () => {
+    for (const [count, growth] of [
+      [3, 6],
+      [9, 8],
+    ] as const) {
+      rank = new Rank()
+      const first = rank.send(2 * MIB)
+      for (let i = 1; i < count; i++) rank.send(2 * MIB)
+      rank.delay(first, 1000)
+      expect(rank.said(Kind.grow)).to.deep.equal([growth])
+    }
   })
 
-  it('is at most ten minutes, although the job was suspended for a day', () => {
-    expect(compute(86_400_000)).to.equal(600_000)
+  it('does not ask after a computation that was short, or for which the receiver has not waited', () => {
+    rank.delay(rank.send(16 * MIB), 100)
+    expect(rank.said(Kind.grow)).to.deep.equal([])
+    rank = new Rank()
+    rank.send(MIB)
+    Rank.now += 1000
+    rank.peer.sends.tick(20)
+    expect(rank.said(Kind.grow)).to.deep.equal([])
+  })
+
+  it('sends payloads unasked within a window that has grown', () => {
+    expect(rank.send(MIB / 2).hasLeft).to.equal(false)
+    rank.arrive({ kind: Kind.grown, offset: 4 * MIB })
+    const hasLeft = (): boolean => {
+      Rank.now += 1000
+      return rank.send(2 * MIB).hasLeft
+    }
+    expect([hasLeft(), hasLeft(), hasLeft()]).to.deep.equal([true, true, false])
+    rank.arrive({ kind: Kind.credit, credit: 4 * MIB })
+    expect(hasLeft()).to.equal(true)
+  })
+
+  it('does so only while the program computes between its sends', () => {
+    rank.arrive({ kind: Kind.grown, offset: 4 * MIB })
+    const hasLeftAfter = (milliseconds: number): boolean => {
+      Rank.now += milliseconds
+      const { hasLeft } = rank.send(4 * MIB)
+      if (hasLeft) rank.arrive({ kind: Kind.credit, credit: 4 * MIB })
+      return hasLeft
+    }
+    expect([100, 100, 10, 10, 10, 100].map(hasLeftAfter)).to.deep.equal([true, true, false, false, false, true])
+  })
+
+  it('counts these payloads in its budget', () => {
+    rank.arrive({ kind: Kind.grown, offset: 100 * MIB })
+    expect([rank.send(40 * MIB).settled, rank.send(40 * MIB).settled]).to.deep.equal([true, false])
+  })
+
+  it('shares the growth that a receiver gives with all other senders that are still there', () => {
+    for (const source of [1, 1, 2, 3]) rank.arrive({ kind: Kind.grow, offset: 40 * MIB }, source)
+    rank.peer.departed({ how: 'ended', detail: '' }, () => new Error('ended'))
+    rank.arrive({ kind: Kind.grow, offset: 50 * MIB }, 4)
+    expect(rank.said(Kind.grown)).to.deep.equal([40, 24, 40])
   })
 })

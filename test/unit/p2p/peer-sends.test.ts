@@ -34,7 +34,7 @@ function open(budgetBytes: number): TestPeers & { readonly peer: Peer; readonly 
   const made = makePeers(transport, budgetBytes)
   const peer = made.peers.get(1)
   peer.sequenceIn = 1
-  made.open.lateReceivers.limitOf = () => 0
+  for (let first = 0; first < 4; first++) peer.sends.done(begin(peer).id)
   return { ...made, peer, transport }
 }
 
@@ -83,6 +83,21 @@ describe('the sends to a peer', () => {
     }
   })
 
+  it('wait for credit while their receiver starts, and for ten ticks if it has never returned any', () => {
+    for (const [there, ticks] of [
+      [false, 100],
+      [true, 11],
+    ] as const) {
+      const { peer, transport } = open(1 << 20)
+      transport.there = there
+      peer.window.availableBytes = 0
+      const send = begin(peer, false, true, 100)
+      let tick = 0
+      while (!send.settled && tick < 200) peer.sends.tick(++tick)
+      expect(tick).to.be.within(ticks, ticks + 1)
+    }
+  })
+
   it('do not wait for a rank that can read them by itself', () => {
     const { peer, transport } = open(1 << 20)
     peer.sequenceIn = 0
@@ -119,8 +134,10 @@ describe('the sends to a peer', () => {
     peer.sends.tick(1)
     expect([first.settled, second.settled]).to.deep.equal([true, false])
     peer.sends.done(first.id)
-    expect(peer.sends.tick(1)).to.equal(false)
+    peer.sends.tick(1)
     expect(second.settled).to.equal(true)
+    peer.sends.done(second.id)
+    expect(peer.sends.tick(1)).to.equal(false)
   })
 
   it('are over when they are received, not when they are buffered', async () => {
