@@ -110,6 +110,20 @@ async function window(task: Task, point: Point): Promise<number[]> {
   return seconds.map((all) => all / WINDOW)
 }
 
+/** Rank 0 sends some arrays to rank 1, which is so many milliseconds late. Then both compute for 200 ms. */
+async function deal(task: Task, point: Point, arrays: number, lateness: number): Promise<number[]> {
+  const value = makeArray(point.size / arrays)
+  const word = new Int32Array(new SharedArrayBuffer(4))
+  return time(task, point, async (rounds) => {
+    for (let i = 0; i < rounds; i++) {
+      if (rank === 1) Atomics.wait(word, 0, 0, lateness)
+      for (let j = 0; j < arrays; j++) await (rank === 0 ? world.send(value, other) : world.receiveInto(value, other))
+      Atomics.wait(word, 0, 0, 200)
+      await world.barrier()
+    }
+  })
+}
+
 /** Into arrays that exist already, and the reduction in place: as with mpi4py's and C's buffers. */
 async function collective(task: Task, point: Point): Promise<number[]> {
   const value = makeArray(point.size)
@@ -173,6 +187,10 @@ async function run(task: Task, point: Point): Promise<number[]> {
       return swap(task, point)
     case 'window':
       return window(task, point)
+    case 'deal-rows':
+      return deal(task, point, 256, 0)
+    case 'deal-late':
+      return deal(task, point, 1, 50)
     case 'memory':
       return [await memory()]
     case 'mandelbrot':

@@ -3,6 +3,7 @@
 Typed arrays travel as NumPy buffers (Send, Recv, Bcast, ...), records and what holds an array as pickled objects (send, recv).
 """
 import sys
+import time
 
 from mpi4py import MPI
 
@@ -143,6 +144,19 @@ def window(nbytes, clock):
     return [seconds / WINDOW for seconds in clock.seconds]
 
 
+def deal(nbytes, clock, arrays, lateness):
+    value = make_array(nbytes // arrays)
+    for batch in clock.batches():
+        for _ in batch:
+            if rank == 1:
+                time.sleep(lateness)
+            for _ in range(arrays):
+                (comm.Send if rank == 0 else comm.Recv)(value, 1 - rank)
+            time.sleep(0.2)
+            comm.Barrier()
+    return clock.seconds
+
+
 def collective(work, nbytes, clock):
     out = make_array(nbytes * (size if work in ('alltoall', 'scatter') else 1))
     into = make_array(nbytes * (size if work in ('alltoall', 'allgather', 'gather') else 1))
@@ -223,6 +237,10 @@ def run(work, payload, nbytes, clock):
         return broadcast_value(payload, nbytes, clock)
     if work == 'swap':
         return swap(nbytes, clock)
+    if work == 'deal-rows':
+        return deal(nbytes, clock, 256, 0)
+    if work == 'deal-late':
+        return deal(nbytes, clock, 1, 0.05)
     if work == 'window':
         return window(nbytes, clock)
     if work == 'memory':

@@ -150,6 +150,12 @@ export function hostWorks(mode: Mode): Work[] {
     work('pingpong', 'ping-pong, typed array, one way', [8, 8 * KIB, MIB], [TWO]),
     work('barrier', 'barrier, slowest rank', [8], [TWO]),
     work('allreduce', 'allreduce, slowest rank', [8, MIB], mode === 'short' ? [TWO] : [TWO, TWELVE]),
+    {
+      ...work('deal-late', 'an array to a rank that is 50 ms late, then both compute for 200 ms', [MIB, 8 * MIB], []),
+      ranks: mode === 'full' ? [TWO] : [],
+      unit: 'ms',
+      commands: { zmpi: zmpi(), mpi4py },
+    },
     { ...gigabit('broadcast-value', 'broadcast of an object that holds a typed array'), payload: 'field' },
     gigabit('reduce', 'reduce, slowest rank'),
     gigabit('allreduce', 'allreduce, slowest rank'),
