@@ -31,6 +31,7 @@ const FIRST_SENDS = 4
 /** A long payload that leaves unasked takes a slower way. That pays only if the program computes so much that it sends less than this. */
 const BYTES_PER_MILLISECOND = 100_000
 const WITHDRAWN = 'its message was withdrawn'
+const KEPT = 'its message can still be received'
 
 /** Collectives do not count: they post their receives before they wait. */
 const awaitsMatch = ({ id, signature, granted, settled }: Outgoing): boolean =>
@@ -109,15 +110,10 @@ export class PeerSends {
       if (send.settled) this.#unsettled.delete(send)
     }
     const { first } = this.#waiting
-    if (first !== undefined && !this.#isExpected(first, due)) {
+    if (first !== undefined && (first.isLimited || !this.#isExpected(first, due))) {
       // While the receiver answers, it returns credit. Announcements would only make later messages slower.
       const isSilent = first.turn < due && this.#answeredAt < due - PATIENCE
-      if (isSilent || first.turn < due - PATIENCE) {
-        this.#isStalled = true
-        this.#connection.needsCredit = true
-        this.#drain()
-        this.#isStalled = isSilent
-      }
+      if (isSilent || first.turn < due - PATIENCE) this.#announceWaiting(isSilent)
     }
     return this.#unsettled.size > 0 || this.#waiting.size > 0 || this.#deferred.size > 0 || this.#withheld.size > 0
   }
@@ -145,8 +141,9 @@ export class PeerSends {
 
   /** Waits no longer for the receiver. Returns true if that has settled a send. */
   bufferAll(): boolean {
-    const sends = [...this.#unsettled].filter(({ id, settled }) => id !== 0 && !settled)
-    for (const send of sends) this.#bufferUnlessAwaited(send, Infinity)
+    const sends = [...this.#unsettled].filter(({ settled }) => !settled)
+    if (this.#waiting.size > 0) this.#announceWaiting(true)
+    for (const send of sends) if (send.id !== 0) this.#bufferUnlessAwaited(send, Infinity)
     return sends.some(({ settled }) => settled)
   }
 
@@ -223,9 +220,10 @@ export class PeerSends {
       this.#connection.isBlocked = this.#waiting.size > 0
       send.reject(error(WITHDRAWN))
     } else if (!send.isIntact) this.#withdraw(send, spoiledError(send, this.#sites.of(send)))
-    else if (send.hasLeft || this.#open.reserve(send)) {
-      if (!send.hasLeft) this.#open.detach(send)
-      send.reject(error('its message can still be received'))
+    else if (send.hasLeft) send.reject(error(KEPT))
+    else if (this.#open.reserve(send)) {
+      this.#open.detach(send)
+      send.reject(error(KEPT))
     } else this.#withdraw(send, error(WITHDRAWN))
   }
 
@@ -314,6 +312,13 @@ export class PeerSends {
       send.resolve()
     }
     return true
+  }
+
+  #announceWaiting(isSilent: boolean): void {
+    this.#isStalled = true
+    this.#connection.needsCredit = true
+    this.#drain()
+    this.#isStalled = isSilent
   }
 
   #drain(): void {
@@ -430,7 +435,7 @@ export class PeerSends {
     if (!this.#open.reserve(send)) return false
     const { eagerLimit, pieceBytes, window, isOwn } = this.#connection
     const isLong = send.bytes > eagerLimit
-    if (isLong && this.#backlog <= window.growth && window.takeLong(send.bytes)) {
+    if (isLong && this.#bytesAhead <= window.growth && window.takeLong(send.bytes)) {
       // The transport's copy takes the room in the budget.
       this.#follow(send, pieceBytes)
       this.#open.discard(send)
@@ -445,14 +450,14 @@ export class PeerSends {
   }
 
   /** The bytes by which the program is ahead of `BYTES_PER_MILLISECOND`. */
-  get #backlog(): number {
+  get #bytesAhead(): number {
     return Math.max(0, this.#busyUntil - performance.now()) * BYTES_PER_MILLISECOND
   }
 
   #notePace(bytes: number): void {
     // A burst is forgotten soon.
-    const backlog = Math.min(this.#backlog, this.#connection.window.growth) + bytes
-    this.#busyUntil = performance.now() + backlog / BYTES_PER_MILLISECOND
+    const ahead = Math.min(this.#bytesAhead, this.#connection.window.growth) + bytes
+    this.#busyUntil = performance.now() + ahead / BYTES_PER_MILLISECOND
   }
 
   /**

@@ -81,7 +81,7 @@ export interface Transport {
   listen(active: boolean): void
   /**
    * Returns the address at which `peer` can read this memory by itself, or undefined if it cannot or packets are faster. Only for
-   * bodies above `eagerBytes`.
+   * bodies that V8 does not move: those of more than 64 bytes.
    *
    * @param byItself this process may compute meanwhile, so `peer` must do without its help, even if packets are faster
    */

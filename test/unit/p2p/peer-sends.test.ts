@@ -88,7 +88,9 @@ describe('the sends to a peer', () => {
       [false, 100],
       [true, 11],
     ] as const) {
-      const { peer, transport } = open(1 << 20)
+      const { peers, transport } = open(1 << 20)
+      const peer = peers.get(2)
+      peer.sequenceIn = 1
       transport.there = there
       peer.window.availableBytes = 0
       const send = begin(peer, false, true, 100)
@@ -96,6 +98,13 @@ describe('the sends to a peer', () => {
       while (!send.settled && tick < 200) peer.sends.tick(++tick)
       expect(tick).to.be.within(ticks, ticks + 1)
     }
+  })
+
+  it('wait for credit no longer when all ranks wait', () => {
+    const { peer } = open(1 << 20)
+    peer.window.availableBytes = 0
+    const send = begin(peer, false, true, 100)
+    expect([send.settled, peer.sends.bufferAll(), send.settled]).to.deep.equal([false, true, true])
   })
 
   it('do not wait for a rank that can read them by itself', () => {
