@@ -26,6 +26,8 @@ export class Arrival implements Envelope {
   isFollowed = false
   /** True when the payload of an announced message was asked for before a receive matched it. */
   isFetched = false
+  /** The address at which the payload may be read without asking. */
+  offered: number | undefined = undefined
   /** A typed array ready to be handed out, or the bytes or the parts of a serialised value. */
   held: unknown
   /** Brings the payload of an announced message, once that was matched or a piece of it is here. */

@@ -322,8 +322,6 @@ export class Transfers {
   readonly #announced = new Map<number, Arrival>()
   /** Payloads that were asked for, by this rank's numbers. */
   readonly #transfers = new Map<number, Transfer>()
-  /** Addresses of payloads that may be read without asking. */
-  readonly #offers = new WeakMap<Arrival, number>()
   /** Memory of transfers that were given up. The peer may still write there, so it is never freed. */
   readonly #lent: Uint8Array[] = []
   #nextId = 1
@@ -461,7 +459,7 @@ export class Transfers {
   /** Reads a payload that the peer has offered, or asks for it. */
   #request(transfer: Transfer): void {
     const { arrival, id } = transfer
-    const offered = this.#offers.get(arrival)
+    const { offered } = arrival
     if (offered !== undefined) {
       transfer.exposed = offered
       try {
@@ -518,7 +516,7 @@ export class Transfers {
     if (arrival === undefined || arrival.bytes === 0) return undefined
     const { transfer } = arrival
     if (transfer === undefined) {
-      this.#offers.set(arrival, offset)
+      arrival.offered = offset
       if (flags === FLAG_LAST) this.fetch(arrival)
       return undefined
     }
