@@ -1,6 +1,6 @@
 /** What this process holds: memory, and descriptors. From Linux's /proc. */
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
-import { setFlagsFromString } from 'node:v8'
+import { getHeapSpaceStatistics, setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 
 const KIB = 1024
@@ -14,6 +14,12 @@ function status(name: string): number {
 /** Bytes of memory that are in use now. */
 export function residentBytes(): number {
   return status('VmRSS')
+}
+
+/** The same without V8's space for young objects, which grows to a fixed limit at some time of a run. */
+export function lastingBytes(): number {
+  const young = getHeapSpaceStatistics().find((space) => space.space_name === 'new_space')
+  return residentBytes() - (young?.physical_space_size ?? 0)
 }
 
 /** Bytes of objects: after `settle`, what something still holds. Memory in use is more, since V8 keeps room for garbage. */
