@@ -13,12 +13,13 @@
 import { onAbort } from '../abort.ts'
 import { MpiError } from '../errors.ts'
 import { LONGEST_DELAY } from '../globals.ts'
+import { LinkedList } from '../linked-list.ts'
 import type { CallQueue } from './call-queue.ts'
 import { Paces } from './paces.ts'
 import { Takers } from './takers.ts'
 import { nameValue, reviveThrown } from './thrown.ts'
-import { afterReplies, WorkerState } from './work.ts'
-import type { Death, Readiness, Reply, Source, Work, Worker } from './work.ts'
+import { afterReplies, restOf, WorkerState } from './work.ts'
+import type { Death, Fail, Readiness, Reply, Source, Wait, Work, Worker } from './work.ts'
 
 /** For each place, the queue holds so many calls of a task, and as many more as a worker does in so many milliseconds. */
 const [QUEUED, QUEUE_TIME] = [2, 1]
@@ -33,18 +34,11 @@ const [STEP, STEPS] = [1000, 5]
 const SILENT = `did not react for ${(STEPS * STEP) / 1000} s`
 const BLOCKED = `${SILENT}, although it runs no task; look for a timer or a callback that computes. The pool replaces the rank as soon as a waiting call is given up`
 
-/** The items of a map that workers have left, and that wait. */
-function restOf({ rests }: Source): number {
-  let items = 0
-  if (rests !== undefined) for (const { left } of rests) items += left
-  return items
-}
-
 export class Dealer {
   /** The last of them has got the latest work. */
   readonly #workers = new Map<Worker, WorkerState>()
   /** Sources that may have works, in turn. */
-  readonly #line = new Set<Source>()
+  readonly #line = new LinkedList<Source>()
   /** Those of them that are calls. They are few, but a program may have thousands of maps. */
   readonly #calls = new Set<Source>()
   /** Works whose worker has died, or has not begun them. */
@@ -54,10 +48,9 @@ export class Dealer {
   /** Maps have their turn after this round of the queue. */
   #mapRound = 0
   #latestId = 0
-  /** For each call and map that the program waits for: ends it with an error. */
-  readonly #waiting = new Set<(error: unknown) => void>()
-  /** Those of them whose loops do something else. */
-  readonly #away = new Set<(error: unknown) => void>()
+  /** The calls and maps that the program waits for. A map is away instead while its loop does something else. */
+  readonly #waiting = new LinkedList<Fail>()
+  readonly #away = new LinkedList<Fail>()
   readonly #alive: NodeJS.Timeout | undefined
   #failure: { readonly error: unknown } | undefined
   readonly #changes: (() => void)[] = []
@@ -103,7 +96,7 @@ export class Dealer {
   }
 
   #lineUp(source: Source): void {
-    this.#line.add(source)
+    this.#line.add(source.link)
     if (source.isCall) this.#calls.add(source)
   }
 
@@ -115,30 +108,30 @@ export class Dealer {
     return isAdmitted
   }
 
-  /** The program waits for a call or a map, until `forget` is called with the same function. */
-  expect(fail: (error: unknown) => void): void {
-    this.#waiting.add(fail)
+  /** The program waits for a call or a map, until `forget` is called. */
+  expect(wait: Wait): void {
+    this.#waiting.add(wait)
     this.#tell()
     this.#alive?.ref()
-    if (this.#failure !== undefined) fail(this.#failure.error)
+    if (this.#failure !== undefined) wait.value(this.#failure.error)
   }
 
-  forget(fail: (error: unknown) => void): void {
-    this.#waiting.delete(fail)
-    this.setAway(fail, false)
-    if (this.#waiting.size === 0) this.#tell()
+  forget(wait: Wait): void {
+    wait.list?.delete(wait)
+    if (this.#waiting.size === 0) this.#alive?.unref()
+    if (!this.isNeeded) this.#tell()
   }
 
   /** While the loop over a map does something else, the map does not keep this process alive. The loop may never come back. */
-  setAway(fail: (error: unknown) => void, isAway: boolean): void {
-    this.#away[isAway ? 'add' : 'delete'](fail)
-    this.#alive?.[this.#waiting.size > this.#away.size ? 'ref' : 'unref']()
+  setAway(wait: Wait, isAway: boolean): void {
+    if (wait.list !== undefined) (isAway ? this.#away : this.#waiting).add(wait)
+    this.#alive?.[this.#waiting.size > 0 ? 'ref' : 'unref']()
   }
 
   /** From now on, everything fails with this error. @param isAll also what the program waits for already */
   refuse(error: unknown, isAll: boolean): void {
     this.#failure = { error }
-    if (isAll) for (const fail of this.#waiting) fail(error)
+    if (isAll) for (const fail of [...this.#waiting, ...this.#away]) fail(error)
   }
 
   /** Tasks that all workers together run at once. */
@@ -154,7 +147,7 @@ export class Dealer {
   }
 
   get isNeeded(): boolean {
-    return this.#waiting.size > 0
+    return this.#waiting.size + this.#away.size > 0
   }
 
   /** Workers, and what has become of all calls and items. */
@@ -338,16 +331,16 @@ export class Dealer {
       const text = `the task ${task} has ended every rank that ran it, and only its caller is left`
       this.#fail(work, new MpiError('ERR_RANK_FAILED', text, { operation: task }))
     }
-    for (const source of this.#line) {
-      const work = hasQueued && source.isCall ? undefined : this.#nextOf(source, this.#countFor(worker, source))
-      if (work !== undefined) return work
+    for (;;) {
+      const source = this.#line.find(({ isCall }) => !(hasQueued && isCall))
+      const work = source && this.#nextOf(source, this.#countFor(worker, source))
+      if (source === undefined || work !== undefined) return work
     }
-    return undefined
   }
 
   /** The source has its turn, and goes to the end of the line. */
   #nextOf(source: Source, count: number): Work | undefined {
-    this.#line.delete(source)
+    this.#line.delete(source.link)
     this.#calls.delete(source)
     const rest = source.rests?.values().next().value
     const work = rest?.split(count) ?? source.next(count)
@@ -415,7 +408,7 @@ export class Dealer {
     if (state === undefined) return
     this.#takers?.sweep()
     for (const id of awaiting) {
-      const work = state.works.get(id)
+      const work = state.starting.find((one) => one.id === id)
       if (work !== undefined) state.endStart(work)
     }
     state.isClosing ||= isFull
@@ -439,9 +432,10 @@ export class Dealer {
   replied(worker: Worker, id: number, reply: Reply): void {
     const { results, thrown, isLast, isFull = false, takesNext = false } = reply
     const state = this.#heard(worker)
-    if (state?.works.has(id) === false) this.#takers?.sweep()
-    const work = state?.works.get(id)
-    if (state === undefined || work === undefined) return
+    if (state === undefined) return
+    this.#takers?.sweep()
+    const work = state.works.find((one) => one.id === id)
+    if (work === undefined) return
     const { done, isOver } = work
     this.#paces.replied(worker, work, reply)
     work.done += results.length
@@ -492,7 +486,7 @@ export class Dealer {
     source.rests?.clear()
     for (const state of this.#workers.values()) {
       if (state.sent?.source === source) this.#withdraw(state)
-      for (const work of state.works.values()) {
+      for (const work of state.works) {
         if (work.source !== source) continue
         if (work.items.length - work.done > 1) state.worker.leave?.(work.id)
         // It does not keep the program alive.
@@ -575,11 +569,12 @@ export class Dealer {
     this.#workers.delete(worker)
     clearInterval(state.watch)
     const unbegun = !hasBegun || worker.withdraw?.() === true ? state.sent : undefined
-    for (const work of state.works.values())
+    const hasRun = state.works.size > (unbegun === undefined ? 0 : 1)
+    for (const work of state.works)
       if (work === unbegun) this.#release(work)
       else this.#lose(work, `${worker.name} ${how}`, uncaught)
     this.#deal()
-    return state.works.size > (unbegun === undefined ? 0 : 1)
+    return hasRun
   }
 
   /** The worker of a work has died. The work fails, or waits for another one. */

@@ -9,6 +9,7 @@ import { availableParallelism } from 'node:os'
 import { relative } from 'node:path'
 import { session } from '../bootstrap/world.ts'
 import { allowFailure, ANY_SOURCE, finalize, MpiError, PROC_NULL, world, type Communicator } from '../index.ts'
+import { Link } from '../linked-list.ts'
 import { quoteForShell } from '../text.ts'
 import { preloadMessagePack } from '../wire/codec.ts'
 import { Dealer } from './dealer.ts'
@@ -101,7 +102,7 @@ export async function pool(
   }
   const end = async (order: ServerOrder): Promise<void> => {
     // The others may still run what nobody waits for.
-    dealer.expect(() => {})
+    dealer.expect(new Link(() => {}))
     await dealer.until(() => !dealer.isBusy)
     // A rank that has died gets nothing. One rank alone sends to nobody, which refuses the same values.
     await Promise.allSettled((others.length > 0 ? others : [PROC_NULL]).map((rank) => ranks.send(order, rank, ORDER)))

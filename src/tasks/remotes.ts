@@ -4,12 +4,13 @@ import { inspect, types } from 'node:util'
 import { onAbort } from '../abort.ts'
 import { MpiError } from '../errors.ts'
 import { LONGEST_DELAY, onTimeout } from '../globals.ts'
+import { Link, LinkedList } from '../linked-list.ts'
 import { misspeltOption } from '../nearest.ts'
 import type { Dealer } from './dealer.ts'
 import { refuseNested } from './server.ts'
 import { nameValue } from './thrown.ts'
 import { copyLast, copyOfFew, packItem, sizeOf } from './values.ts'
-import { afterReplies, Work, type Source } from './work.ts'
+import { afterReplies, Work, type Source, type Wait } from './work.ts'
 
 export interface PoolOptions {
   /** How often a call or an item may run again when its rank has died. @default 0, and for calls and maps what their pool has */
@@ -106,6 +107,7 @@ const QUICK_COPY = 0.1
 /** The calls of one task. */
 class CallSource implements Source {
   readonly task: string
+  readonly link: Link<Source> = new Link(this)
   readonly isCall = true
   /** A call limits itself, because its time begins before it has a worker. */
   readonly options = {}
@@ -113,9 +115,8 @@ class CallSource implements Source {
   size = 1
   readonly #dealer: Dealer
   readonly #defaults: Defaults
-  /** Those that wait for a rank, and the next of them. */
-  readonly #waiting = new Set<Work>()
-  #order = this.#waiting.values()
+  /** Those that wait for a rank. */
+  readonly #waiting = new LinkedList<Work>()
   /** Milliseconds that copies of arguments have taken in this turn of the event loop. It stays after a warning, so no second one comes. */
   #copyTime = 0
 
@@ -130,11 +131,9 @@ class CallSource implements Source {
   }
 
   next(): Work | undefined {
-    let { value: call } = this.#order.next()
-    // An iterator that has come to the end does not see later calls.
-    if (call === undefined) call = (this.#order = this.#waiting.values()).next().value
-    if (call !== undefined) this.#waiting.delete(call)
-    return call
+    const { first } = this.#waiting
+    if (first !== undefined) this.#waiting.delete(first)
+    return first?.value
   }
 
   add(values: readonly unknown[], { signal, timeout, retries, copyArguments }: CallOptions = {}): Promise<unknown> {
@@ -152,7 +151,7 @@ class CallSource implements Source {
       const settled = (): void => {
         forgetTimeout?.()
         forgetSignal?.()
-        dealer.forget(fail)
+        dealer.forget(wait)
       }
       const take = ([result]: readonly unknown[]): void => {
         settled()
@@ -164,7 +163,7 @@ class CallSource implements Source {
       }
       const call = new Work(this, [values], retries ?? usual, take, refuse)
       const fail = (error: unknown): void => {
-        this.#waiting.delete(call)
+        this.#waiting.delete(call.link)
         dealer.giveUp(call)
         call.reject(error)
       }
@@ -177,7 +176,8 @@ class CallSource implements Source {
         fail(error)
       }
       const abort = (): void => end('ERR_ABORTED', 'was aborted', { cause: signal?.reason })
-      dealer.expect(fail)
+      const wait: Wait = new Link(fail)
+      dealer.expect(wait)
       if (signal?.aborted === true && !call.isOver) abort()
       if (call.isOver) return
       call.isLimited = signal !== undefined || timeout !== undefined
@@ -191,7 +191,7 @@ class CallSource implements Source {
       const triesQueue = dealer.queue !== undefined && call.retries === 0
       if (!triesQueue) keepArguments(call, values, fail)
       if (call.isOver) return
-      this.#waiting.add(call)
+      this.#waiting.add(call.link)
       dealer.offer(this)
       if (triesQueue && !call.wasQueued && !call.isOver) keepArguments(call, values, fail)
       if (copies === undefined) this.#countCopy(performance.now() - begun)
@@ -249,9 +249,14 @@ const MOST_BYTES = 1024 * 1024
 /** Milliseconds. A reader that needs longer for the results of one message gains nothing from larger messages. */
 const READ_TIME = 25
 
-/** A map. It begins at once. */
+/**
+ * A map. It begins at once.
+ *
+ * No property gets a function literal. V8 would put that function into its old generation, and the items of the map would stay with it.
+ */
 class MapItems implements Source {
   readonly task: string
+  readonly link: Link<Source> = new Link(this)
   readonly isCall = false
   readonly options: MapOptions
   size = 1
@@ -261,6 +266,7 @@ class MapItems implements Source {
   readonly #dealer: Dealer
   /** Functions of the program run in the asynchronous context in which the map was called. */
   readonly #context = new AsyncResource('zmpi.map')
+  readonly #wait: Wait = new Link((error) => this.#fail(error))
   readonly #forgetSignal: (() => void) | undefined
   /** Items that the iterator has given and no work has yet, and their bytes. */
   #taken: unknown[] = []
@@ -276,7 +282,7 @@ class MapItems implements Source {
   /** Results that were not read. */
   #parts: ItemPart[] = []
   #failure: { readonly error: unknown } | undefined
-  #wake = (): void => {}
+  #wake: (() => void) | undefined
   /** Items that may be ahead of the reader. It grows while the workers wait for the reader and the reader for them. */
   #window: number
   /** The window has held items back. */
@@ -295,13 +301,13 @@ class MapItems implements Source {
     this.#total = source.isList ? source.length : Infinity
     this.#dealer = dealer
     this.#window = isBounded ? this.#leastWindow : Infinity
-    dealer.expect(this.fail)
+    dealer.expect(this.#wait)
     const { signal } = options
     const abort = (): void => {
       const text = `the map of ${task} was aborted after ${this.#done} items`
       const error = new MpiError('ERR_ABORTED', text, { operation: task, cause: signal?.reason })
       error.name = 'AbortError'
-      this.fail(error)
+      this.#fail(error)
     }
     if (signal?.aborted === true) abort()
     else if (signal !== undefined) this.#forgetSignal = onAbort(signal, abort)
@@ -340,7 +346,7 @@ class MapItems implements Source {
     this.#takenBytes = 0
     this.#given += items.length
     const take = (results: readonly unknown[], from: number): void => this.#take({ first: first + from, results })
-    const work = new Work(this, items, this.options.retries ?? 0, take, this.fail)
+    const work = new Work(this, items, this.options.retries ?? 0, take, (error) => this.#fail(error))
     work.isUncopied = this.#isUncopied
     return work
   }
@@ -350,7 +356,7 @@ class MapItems implements Source {
     try {
       while (this.#keep(items.next(), most));
     } catch (error) {
-      this.fail(error)
+      this.#fail(error)
     }
   }
 
@@ -365,7 +371,7 @@ class MapItems implements Source {
     try {
       while (this.#keep(await this.#source.items.next(), most)) turn ??= setImmediate(offer)
     } catch (error) {
-      this.fail(error)
+      this.#fail(error)
     }
     this.#isAsking = false
     offer()
@@ -395,10 +401,10 @@ class MapItems implements Source {
     try {
       if (onProgress !== undefined) this.#context.runInAsyncScope(onProgress, undefined, this.#done, this.#expected)
     } catch (error) {
-      return this.fail(error)
+      return this.#fail(error)
     }
     this.#parts.push(part)
-    this.#wake()
+    this.#wake?.()
     if (this.#done === this.#total) this.end()
   }
 
@@ -407,7 +413,7 @@ class MapItems implements Source {
    * those before.
    */
   async read(): Promise<readonly ItemPart[] | undefined> {
-    this.#dealer.setAway(this.fail, false)
+    this.#dealer.setAway(this.#wait, false)
     this.#read = this.#returned
     const unread = this.#done - this.#read
     // No results come in while a reader computes, so only the clock shows that such a reader is slow.
@@ -420,11 +426,11 @@ class MapItems implements Source {
     if (this.#parts.length === 0 && this.#failure !== undefined) throw this.#failure.error
     this.#returned = this.#done
     this.#dueTime = performance.now() + READ_TIME * this.#parts.length
-    this.#dealer.setAway(this.fail, !this.isOver)
+    this.#dealer.setAway(this.#wait, true)
     return this.#parts.length === 0 ? undefined : this.#parts.splice(0)
   }
 
-  readonly fail = (error: unknown): void => {
+  #fail(error: unknown): void {
     if (this.isOver) return
     this.#failure = { error }
     this.end()
@@ -436,13 +442,13 @@ class MapItems implements Source {
     this.isOver = true
     this.#forgetSignal?.()
     this.#dealer.drop(this)
-    this.#dealer.forget(this.fail)
+    this.#dealer.forget(this.#wait)
     // A generator that runs cannot be ended, and it may have ended the map itself. Nobody waits for an error of its `finally`.
     if (this.#given + this.#taken.length < this.#total)
       Promise.resolve()
         .then(() => this.#context.runInAsyncScope(() => this.#source.items.return?.()))
         .catch(() => {})
-    this.#wake()
+    this.#wake?.()
   }
 }
 

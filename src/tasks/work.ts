@@ -1,4 +1,5 @@
 /** The `Dealer` takes works from sources and gives them to workers. This file describes all three, and the state of a worker. */
+import { Link, LinkedList } from '../linked-list.ts'
 import type { Thrown } from './thrown.ts'
 import type { Encoded } from './values.ts'
 
@@ -84,14 +85,17 @@ const CHECKS = 2
 /** The dealer keeps one for each worker: its works, its permits and its signs of life. */
 export class WorkerState {
   readonly worker: Worker
-  /** By their numbers. While the program makes many calls at once, it reads no replies, and thousands of finished works may be here. */
-  readonly works = new Map<number, Work>()
+  /**
+   * While the program makes many calls at once, it reads no replies, and thousands of finished works may be here. But their replies come
+   * about in this order, so the search for one passes no more works than the worker has places.
+   */
+  readonly works = new LinkedList<Work>()
   /** Calls and items of these works for which somebody waits. */
   left = 0
   /** Works that still run though they were given up some time ago. */
   readonly overdue = new Set<Work>()
   /** Works whose task has neither ended nor returned a promise. */
-  readonly starting = new Set<Work>()
+  readonly starting = new LinkedList<Work>()
   /** The work that was sent to it, while that is starting. */
   sent: Work | undefined
   /** Calls that it may take from the queue. Below 0: it has used or returned so many whose permits are in replies that were not read. */
@@ -169,14 +173,14 @@ export class WorkerState {
 
   begin(work: Work): void {
     work.worker = this.worker
-    this.works.set(work.id, work)
-    this.starting.add(work)
+    this.works.add(work.link)
+    this.starting.add(work.startLink)
     this.left += work.left
   }
 
   /** It does no more for the work. */
   end(work: Work): void {
-    this.works.delete(work.id)
+    this.works.delete(work.link)
     this.overdue.delete(work)
     this.left -= work.left
     this.endStart(work)
@@ -184,14 +188,21 @@ export class WorkerState {
 
   /** The work does not keep the worker from beginning another one any more. */
   endStart(work: Work): void {
-    this.starting.delete(work)
+    this.starting.delete(work.startLink)
     if (this.sent === work) this.sent = undefined
   }
 }
 
+/** Ends a call or a map with an error. */
+export type Fail = (error: unknown) => void
+/** Stands for a call or a map while the program waits for it. */
+export type Wait = Link<Fail>
+
 /** The calls of a task, or a map. */
 export interface Source {
   readonly task: string
+  /** Its place in the dealer's line. */
+  readonly link: Link<Source>
   readonly isCall: boolean
   readonly options: {
     /** Items that travel together; undefined: as many as take some milliseconds. */
@@ -211,6 +222,13 @@ export interface Source {
   readonly isOver: boolean
   /** The next work, if there is one now. */
   next(most: number): Work | undefined
+}
+
+/** The items of a map that workers have left, and that wait. */
+export function restOf({ rests }: Source): number {
+  let items = 0
+  if (rests !== undefined) for (const { left } of rests) items += left
+  return items
 }
 
 /** A call, or items of a map that travel together. */
@@ -246,6 +264,10 @@ export class Work {
   /** Ends an item of a map that takes too long. */
   timer: NodeJS.Timeout | undefined
   forgetSignal: (() => void) | undefined
+  /** Its place among the waiting calls of its task, and later among the works of its worker. */
+  readonly link: Link<Work> = new Link(this)
+  /** Its place among the works that are starting. */
+  readonly startLink: Link<Work> = new Link(this)
 
   constructor(source: Source, items: Work['items'], retries: number, resolve: Work['resolve'], reject: Work['reject']) {
     this.source = source

@@ -64,6 +64,11 @@ describe('a pool that a program starts', function () {
     expect([await ended, await stdout], await stderr).to.deep.equal([0, 'done\n'])
   })
 
+  it('lets a minor garbage collection free the values of calls and maps that have ended @more', async () => {
+    const { ended, stdout, stderr } = start('', 'young-garbage.js', { NODE_OPTIONS: '--expose-gc' })
+    expect([await ended, await stdout], await stderr).to.deep.equal([0, 'done\n'])
+  })
+
   for (const how of ['ends', 'kills @more'])
     it(`serves a worker thread without a warning of Node: ${how} @more`, async () => {
       const { ended, stdout, stderr } = start(how.replace(' @more', ''), 'in-worker.js')
