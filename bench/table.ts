@@ -21,6 +21,9 @@ const COUNTED: Readonly<Record<string, string>> = {
   'pool-waiting': 'calls',
   'pool-idle': 'calls',
   'pool-requests': 'calls',
+  'pool-steps': 'calls',
+  'pool-records': 'calls',
+  'pool-buffers': 'calls',
   'pool-uneven': 'items',
   'pool-map': 'numbers',
 }

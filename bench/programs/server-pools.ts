@@ -7,6 +7,9 @@
  *   image     one call with `size` bytes, which it returns
  *   idle      `size` calls that wait for 100 ms, of which each worker runs 20 at once
  *   requests  `size` requests of 0.3 ms, of which eight are under way at a time
+ *   steps     the same, but each does a fixed amount of work, however often it is interrupted
+ *   records   the same, but each returns 1,000 records
+ *   buffers   the same, but each has 100 KB, which it returns
  *   uneven    a map over `size` items, of which the last 2 % take 10 ms each; a pool without maps gets a call for each
  *   map       a map over `size` numbers, beside Python's multiprocessing.Pool
  */
@@ -30,6 +33,9 @@ const WARM_ROUNDS: Readonly<Record<string, number>> = {
   waiting: 100,
   idle: 100,
   requests: 30,
+  steps: 30,
+  records: 50,
+  buffers: 30,
   uneven: 10,
 }
 
@@ -75,6 +81,14 @@ const megabytes = Array.from({ length: 100 }, () => new Uint8Array(1_000_000).fi
 let numbers: readonly number[] | undefined
 let image: Uint8Array | undefined
 
+/** The task and the argument of each kind of request. */
+const REQUESTS: Readonly<Record<string, readonly [keyof Tasks, unknown]>> = {
+  requests: ['compute', 0.3],
+  steps: ['mix', 150_000],
+  records: ['records', 1000],
+  buffers: ['echo', new Uint8Array(100_000).fill(1)],
+}
+
 /** Any other failure would be quick, too. */
 function checkRefusal(error: unknown): void {
   if ((error as Error).message !== '1 is too large') throw error
@@ -93,10 +107,11 @@ async function round(pool: Pool, work: string, size: number): Promise<void> {
     const times = Array.from({ length: size }, (_, i) => (i < 0.98 * size ? 0 : 10))
     await (pool.map?.('compute', times) ?? Promise.all(times.map((time) => pool.run('compute', time))))
   }
-  if (work !== 'requests') return
+  const request = REQUESTS[work]
+  if (request === undefined) return
   let left = size
   const client = async (): Promise<void> => {
-    while (left-- > 0) await pool.run('compute', 0.3)
+    while (left-- > 0) await pool.run(...request)
   }
   await Promise.all(Array.from({ length: 8 }, client))
 }

@@ -50,6 +50,9 @@ const SERVER_WORKS = [
   { work: 'image', size: 8 * MIB, title: 'one call with an image, there and back' },
   { work: 'idle', size: 200, title: '200 calls that wait for 100 ms, 20 at once on each worker' },
   { work: 'requests', size: 500, title: '500 requests of 0.3 ms, eight at a time' },
+  { work: 'steps', size: 500, title: '500 requests of 150,000 steps, eight at a time' },
+  { work: 'records', size: 200, title: '200 requests that return 1,000 records each, eight at a time' },
+  { work: 'buffers', size: 500, title: '500 requests with 100 KB there and back, eight at a time' },
   { work: 'uneven', size: 1000, title: 'a map over 1,000 items, of which only the last 20 compute, for 10 ms each' },
   { work: 'map', size: 1_000_000, title: 'a map over a million numbers' },
 ]
