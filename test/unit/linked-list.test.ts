@@ -19,6 +19,12 @@ describe('a linked list', () => {
       expect([list.size, ...list]).to.deep.equal([3, ...others, gone])
     })
 
+  it('keeps the others when two neighbours leave', () => {
+    const { list, link } = listOf('a', 'b', 'c', 'd')
+    for (const gone of ['b', 'c']) list.delete(link(gone))
+    expect([list.size, ...list]).to.deep.equal([2, 'a', 'd'])
+  })
+
   it('leaves a link in its place if it is added again', () => {
     const { list, link } = listOf('a', 'b')
     list.add(link('a'))
@@ -29,8 +35,9 @@ describe('a linked list', () => {
     const { list, link } = listOf('a', 'b')
     const other = new LinkedList<string>()
     other.add(link('a'))
-    list.delete(link('a'))
-    expect([[...list], [...other]]).to.deep.equal([['b'], ['a']])
+    expect(list.delete(link('a'))).to.equal(false)
+    expect([list.size, ...list]).to.deep.equal([1, 'b'])
+    expect([other.size, ...other]).to.deep.equal([1, 'a'])
   })
 
   it('finds the earliest value that passes a test', () => {
