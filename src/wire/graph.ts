@@ -1,11 +1,12 @@
 /**
- * Values as a table of nodes, one for each object in them, root first. This form carries shared references, cycles, errors and
- * everything else that `tree.ts` does not. The table holds only what MessagePack can carry.
+ * Values as a table of nodes, one for each object in them, root first. This form carries regular expressions, arrays with holes
+ * and everything else that `tree.ts` does not. The table holds only what MessagePack can carry.
  *
  * In a node, a primitive stands for itself, `[i]` for the object of node i, `[-1]` for −0, and a Uint16Array (code units) for a
  * string that UTF-8 cannot carry. `flatten` makes the table, and `inflate` makes the value again.
  */
 import { types } from 'node:util'
+import { defineField, emptyError, fieldsOf } from './error-fields.ts'
 import { hasKeysBesideIndexes, hasOwnKeys, isCarriedString } from './tree.ts'
 import { FLOAT16, over } from './payload.ts'
 import { classNamed, isTypedArray } from './types.ts'
@@ -31,7 +32,7 @@ export const NodeKind = Object.freeze({
   date: 6,
   /** [source, flags, lastIndex] */
   regExp: 7,
-  /** [class, number of hidden keys, key, slot, …] */
+  /** [type, hidden, key, slot, …], see `error-fields.ts` */
   error: 8,
   /** [the typed array, ArrayBuffer or DataView] */
   bytes: 9,
@@ -41,7 +42,6 @@ export const NodeKind = Object.freeze({
   float16: 11,
 } as const)
 
-const ERRORS = [Error, EvalError, RangeError, ReferenceError, SyntaxError, TypeError, URIError, AggregateError]
 const MINUS_ZERO = -1
 
 /** `null` for an object without prototype, undefined for what is no value: an instance of a class, a Promise, …. */
@@ -215,18 +215,10 @@ class Flattening {
     return node
   }
 
-  /** Keeps the class if it is one of the language's, and the properties, own or inherited, by which errors are told. */
   #describeError(error: Error): Node {
-    const base = ERRORS.findLast((type) => error instanceof type)?.name ?? 'Error'
-    const hidden = new Map<string, unknown>()
-    for (const key of ['message', 'stack', 'cause', 'errors', 'code'])
-      if (Object.hasOwn(error, key) ? !isEnumerable(error, key) : (Reflect.get(error, key) ?? '') !== '')
-        hidden.set(key, Reflect.get(error, key))
-    const name: unknown = error.name
-    if (name !== base && !isEnumerable(error, 'name')) hidden.set('name', name)
-    const node: Node = [NodeKind.error, base, hidden.size]
-    for (const [key, value] of hidden) node.push(key, this.#slot(value, key))
-    for (const key of Object.keys(error)) node.push(this.#slot(key, ''), this.#slot(Reflect.get(error, key), key))
+    const { type, fields, hidden } = fieldsOf(error)
+    const node: Node = [NodeKind.error, type, hidden]
+    for (const [key, value] of fields) node.push(this.#slot(key, ''), this.#slot(value, key))
     return node
   }
 
@@ -242,10 +234,6 @@ class Flattening {
       steps.push(origin.parent === undefined ? 'value' : stepText(origin.step))
     return steps.toReversed().join('')
   }
-}
-
-function isEnumerable(object: object, key: string): boolean {
-  return Object.prototype.propertyIsEnumerable.call(object, key)
 }
 
 function stepText(step: string | number): string {
@@ -281,8 +269,7 @@ export function inflate(table: unknown): unknown {
     for (let i = from; i < node.length; i += 2) {
       const key = value(node[i])
       if (typeof key !== 'string' || i + 1 === node.length) throw new Error('a key that is no string')
-      const property = { value: value(node[i + 1]), enumerable: i >= hiddenUntil, writable: true, configurable: true }
-      Object.defineProperty(object, key, property)
+      defineField(object, key, value(node[i + 1]), i >= hiddenUntil)
     }
   }
   nodes.forEach((node, index) => {
@@ -346,13 +333,8 @@ function shell(node: Node): object {
       if (typeof source !== 'string' || typeof second !== 'string') throw new Error('no regular expression')
       return new RegExp(source, second)
     }
-    case NodeKind.error: {
-      const type = ERRORS.find(({ name }) => name === first) ?? Error
-      const error = type === AggregateError ? new AggregateError([]) : new (type as ErrorConstructor)()
-      // Its own stack is this process's: the sender's, if any, comes as a property.
-      Reflect.deleteProperty(error, 'stack')
-      return error
-    }
+    case NodeKind.error:
+      return emptyError(first)
     case NodeKind.float16:
       if (!(first instanceof Uint16Array)) throw new Error('no bits in a node of a Float16Array')
       return over(FLOAT16, first.slice().buffer, first.byteLength)

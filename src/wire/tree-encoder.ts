@@ -2,10 +2,11 @@
  * Writes a value in the form of `tree.ts`. The encoder visits the value once, depth first. Meanwhile it writes numbers to their
  * final place, and collects tags, text and blocks, whose places depend on how many numbers there are. `#finish` puts them behind the numbers.
  *
- * If this form cannot carry the value, for example because there is an error in it, `encode` returns undefined, and the codec uses
- * `graph.ts`.
+ * If this form cannot carry the value, for example because there is a regular expression in it, `encode` returns undefined, and
+ * the codec uses `graph.ts`.
  */
 import { types } from 'node:util'
+import { fieldsOf } from './error-fields.ts'
 import { newBytes } from './new-memory.ts'
 import { PART_BYTES } from './parts.ts'
 import { checkBytes, rawCodeOf } from './payload.ts'
@@ -128,6 +129,7 @@ export class TreeEncoder {
     if (prototype === Object.prototype) return this.#record(value, depth)
     const code = rawCodeOf(value)
     if (code !== undefined) return this.#block(value, code)
+    if (value instanceof Error) return this.#error(value, depth)
     if (hasOwnKeys(value)) return false
     if (prototype === Date.prototype && types.isDate(value)) {
       this.#tag(Tag.date)
@@ -229,6 +231,16 @@ export class TreeEncoder {
     for (const [key, element] of map)
       if (room-- === 0 || !this.#value(key, depth + 1) || !this.#value(element, depth + 1)) return false
     return room === 0
+  }
+
+  #error(error: Error, depth: number): boolean {
+    const { type, fields, hidden } = fieldsOf(error)
+    this.#put(Tag.error, fields.length)
+    if (this.#at + 2 > this.#doubles.length) this.#grow(2)
+    this.#doubles[this.#at++] = type
+    this.#doubles[this.#at++] = hidden
+    for (const [key, value] of fields) if (!this.#value(key, depth) || !this.#value(value, depth + 1)) return false
+    return true
   }
 
   #block(value: object, code: number): boolean {

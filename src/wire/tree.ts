@@ -1,5 +1,5 @@
 /**
- * The form of most values: written by wire/tree-encoder, read by wire/codec. In a message of this form lie, one behind the other,
+ * The form of most values: written by wire/tree-encoder, read by wire/tree-decoder. A message of this form has, in this order,
  *
  *   three words   [end of the numbers in words, number of chunks]  [byte at which the tags begin]  [… and the text]
  *                 The chunks are counted below zero if an object occurs again: −1 for none.
@@ -49,6 +49,8 @@ export const Tag = Object.freeze({
   outside: 17,
   /** [number]: the object that was the first, second, … to begin, from 0 on. */
   again: 18,
+  /** [fields]: as many pairs of a string and a value follow. `type` and `hidden` of wire/error-fields are the next of the numbers. */
+  error: 19,
 } as const)
 
 /** More memory than this is not kept for the next message. */

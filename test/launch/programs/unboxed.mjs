@@ -55,16 +55,16 @@ const CASES = {
       for (const length of [2, 3, 50]) {
         check('received doubles', hasDoubles(await swap(doublesOf(length))))
         check('received integers', hasIntegers(await swap(integersOf(length))))
-        const [, doubles, integers] = await swap([new Error('rare'), [...doublesOf(length), -0], integersOf(length)])
-        check('doubles that came with an error', hasDoubles(doubles))
-        check('integers that came with an error', hasIntegers(integers))
+        const [, doubles, integers] = await swap([/rare/, [...doublesOf(length), -0], integersOf(length)])
+        check('doubles that came with a regular expression', hasDoubles(doubles))
+        check('integers that came with a regular expression', hasIntegers(integers))
       }
     // Only rank 0 has made such objects itself.
     const rowOf = () => Object.fromEntries(integersOf(40).map((i) => [`column ${i}`, i]))
     const rows = await world.broadcast(world.rank === 0 ? [rowOf(), rowOf(), rowOf()] : undefined)
     check('a wide row', isFast(rows[2]))
     await checkUnchanged('sent arrays', swap)
-    await checkUnchanged('arrays that were sent with an error', (lists) => swap([new Error('rare'), lists]))
+    await checkUnchanged('arrays that were sent with a regular expression', (lists) => swap([/rare/, lists]))
   },
 
   async tasks() {

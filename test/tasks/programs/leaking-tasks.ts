@@ -3,11 +3,16 @@ import { spawn } from 'node:child_process'
 import { appendFileSync, openSync, statSync } from 'node:fs'
 import { setTimeout as pause } from 'node:timers/promises'
 
+/** Only MessagePack carries a regular expression, and a process needs a descriptor to load that. */
 export function leak(): never {
-  for (;;) openSync('/dev/null', 'r')
+  try {
+    for (;;) openSync('/dev/null', 'r')
+  } catch (error) {
+    throw Object.assign(error as Error, { pattern: /rare/ })
+  }
 }
 export function fail(): never {
-  throw new RangeError('as planned')
+  throw Object.assign(new RangeError('as planned'), { pattern: /rare/ })
 }
 /** Starts a process in a session of its own, as Puppeteer does. Waits for a second call, which so runs on another rank. */
 export async function startBrowser(file: string): Promise<{ readonly rank: number; readonly browser: number }> {

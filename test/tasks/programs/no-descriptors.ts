@@ -7,6 +7,9 @@ import { pool as poolOfJob, startPool, type PoolSettings, type StartedPool } fro
 import { startSession } from 'zmpi/session'
 import * as tasks from './leaking-tasks.ts'
 
+const isLeak = (error: { code: string; pattern: unknown }): boolean =>
+  error.code === 'EMFILE' && error.pattern instanceof RegExp
+
 const start = (settings: PoolSettings = {}): Promise<StartedPool<typeof tasks>> =>
   startPool(new URL('leaking-tasks.js', import.meta.url), { ranks: 1, ...settings })
 
@@ -69,13 +72,13 @@ const checks: Record<string, () => Promise<void>> = {
 
   async 'passes the error of a task on that has leaked'() {
     await using pool = await start()
-    await rejects(pool.tasks.leak(), { code: 'EMFILE' })
+    await rejects(pool.tasks.leak(), isLeak)
   },
 
   async 'replaces a rank that cannot measure its memory'() {
     await using pool = await start({ memoryPerRank: 10_000 })
     const first = await pool.tasks.pid()
-    await rejects(pool.tasks.leak(), { code: 'EMFILE' })
+    await rejects(pool.tasks.leak(), isLeak)
     notEqual(await pool.tasks.pid(), first)
   },
 
@@ -83,9 +86,13 @@ const checks: Record<string, () => Promise<void>> = {
     await using session = await startSession({ ranks: 1 })
     const leaking = async (): Promise<never> => {
       const fs = await import('node:fs')
-      for (;;) fs.openSync('/dev/null', 'r')
+      try {
+        for (;;) fs.openSync('/dev/null', 'r')
+      } catch (error) {
+        throw Object.assign(error as Error, { pattern: /rare/ })
+      }
     }
-    await withFree(0, () => rejects(session.run(leaking), { code: 'EMFILE' }))
+    await withFree(0, () => rejects(session.run(leaking), isLeak))
   },
 
   async 'passes large values of a session on'() {
@@ -103,7 +110,7 @@ const checks: Record<string, () => Promise<void>> = {
   async 'passes the error on in the pool of a job'() {
     equal(world.size, 2)
     const { leak } = await poolOfJob({ leak: tasks.leak })
-    await rejects(leak(), { code: 'EMFILE' })
+    await rejects(leak(), isLeak)
   },
 }
 

@@ -222,7 +222,7 @@ describe('Codec', () => {
       const memory = new ArrayBuffer(8)
       const arrays = [new Int32Array(memory), Buffer.from(memory), Object.assign(Int8Array.of(1), { constructor: 1 })]
       structuredClone(memory, { transfer: [memory] })
-      for (const beside of [1, new Error('only a graph carries it')])
+      for (const beside of [1, /only a graph carries it/])
         expect(arrived({ arrays, beside }).arrays).to.deep.equal([new Int32Array(0), Buffer.alloc(0), Int8Array.of(1)])
     })
 
@@ -259,55 +259,75 @@ describe('Codec', () => {
       expect(a).to.not.equal(b)
     })
 
-    it('errors with class, message, stack, cause, code and own properties', () => {
-      for (const type of [Error, EvalError, RangeError, ReferenceError, SyntaxError, TypeError, URIError]) {
-        const error = Object.assign(new type('bad', { cause: new Error('inner') }), {
-          code: 'E_BAD',
-          detail: { list: [-0] },
+    for (const [form, beside] of [
+      ['a tree', 1],
+      ['a graph', /x/],
+    ] as const)
+      describe(`in ${form}`, () => {
+        const carry = <T>(value: T): T => arrived({ value, beside }).value
+
+        it('errors with class, message, stack, cause, code and own properties', () => {
+          for (const type of [Error, EvalError, RangeError, ReferenceError, SyntaxError, TypeError, URIError]) {
+            const error = Object.assign(new type('bad', { cause: new Error('inner') }), {
+              code: 'E_BAD',
+              detail: { list: [-0] },
+            })
+            for (const copy of [carry(error), carry({ at: [error] }).at[0] as typeof error]) {
+              expect(Object.getPrototypeOf(copy)).to.equal(type.prototype)
+              expect(types.isNativeError(copy)).to.equal(true)
+              expect(copy.message).to.equal('bad')
+              expect(copy.stack).to.equal(error.stack)
+              expect(Object.entries(copy)).to.deep.equal(Object.entries(error))
+              expect(copy.cause).to.be.instanceOf(Error).with.property('message', 'inner')
+            }
+          }
         })
-        for (const copy of [arrived(error), arrived({ at: [error] }).at[0] as typeof error]) {
-          expect(Object.getPrototypeOf(copy)).to.equal(type.prototype)
-          expect(types.isNativeError(copy)).to.equal(true)
-          expect(copy.message).to.equal('bad')
-          expect(copy.stack).to.equal(error.stack)
-          expect(Object.entries(copy)).to.deep.equal(Object.entries(error))
-          expect(copy.cause).to.be.instanceOf(Error).with.property('message', 'inner')
-        }
-      }
-    })
 
-    it('an AggregateError with its errors, and an error without message, stack or cause', () => {
-      const copy = arrived(new AggregateError([new TypeError('one'), 2], 'both'))
-      expect(copy).to.be.instanceOf(AggregateError)
-      expect(copy.errors[0]).to.be.instanceOf(TypeError)
-      expect(copy.errors[1]).to.equal(2)
+        it('an AggregateError with its errors, and an error without message, stack or cause', () => {
+          const copy = carry(new AggregateError([new TypeError('one'), 2], 'both'))
+          expect(copy).to.be.instanceOf(AggregateError)
+          expect(copy.errors[0]).to.be.instanceOf(TypeError)
+          expect(copy.errors[1]).to.equal(2)
 
-      const bare = new Error()
-      delete bare.stack
-      expect(Object.getOwnPropertyNames(arrived(bare))).to.deep.equal([])
-    })
+          const bare = new Error()
+          delete bare.stack
+          expect(Object.getOwnPropertyNames(carry(bare))).to.deep.equal([])
+        })
 
-    it('errors of other classes as their nearest class of the language, under their own name', () => {
-      class ParseError extends SyntaxError {
-        override name = 'ParseError'
-        line = 3
-      }
-      class Quiet extends RangeError {
-        override get name(): string {
-          return 'Quiet'
-        }
-      }
-      const copy = arrived(new ParseError('at 3'))
-      expect(Object.getPrototypeOf(copy)).to.equal(SyntaxError.prototype)
-      expect(copy).to.include({ name: 'ParseError', message: 'at 3', line: 3 })
-      expect(arrived(new Quiet('x')))
-        .to.be.instanceOf(RangeError)
-        .with.property('name', 'Quiet')
-      const failure = arrived(new MpiError('ERR_TIMEOUT', 'late', { rank: 3 }))
-      expect(failure).to.be.instanceOf(Error).and.include({ name: 'MpiError', code: 'ERR_TIMEOUT', rank: 3 })
-      const aborted = arrived(AbortSignal.abort().reason as Error)
-      expect(aborted).to.be.instanceOf(Error).and.include({ name: 'AbortError', message: 'This operation was aborted' })
-    })
+        it('errors of other classes as their nearest class of the language, under their own name', () => {
+          class ParseError extends SyntaxError {
+            override name = 'ParseError'
+            line = 3
+          }
+          class Quiet extends RangeError {
+            override get name(): string {
+              return 'Quiet'
+            }
+          }
+          const copy = carry(new ParseError('at 3'))
+          expect(Object.getPrototypeOf(copy)).to.equal(SyntaxError.prototype)
+          expect(copy).to.include({ name: 'ParseError', message: 'at 3', line: 3 })
+          expect(carry(new Quiet('x')))
+            .to.be.instanceOf(RangeError)
+            .with.property('name', 'Quiet')
+          const failure = carry(new MpiError('ERR_TIMEOUT', 'late', { rank: 3 }))
+          expect(failure).to.be.instanceOf(Error).and.include({ name: 'MpiError', code: 'ERR_TIMEOUT', rank: 3 })
+          const aborted = carry(AbortSignal.abort().reason as Error)
+          expect(aborted)
+            .to.be.instanceOf(Error)
+            .and.include({ name: 'AbortError', message: 'This operation was aborted' })
+        })
+
+        it('an error that occurs twice and in itself, and its property named __proto__', () => {
+          const error = new RangeError('again')
+          Object.defineProperties(error, { cause: { value: error }, ['__proto__']: { value: 1, enumerable: true } })
+          const shared = { after: 'the error' }
+          const [first, other, second, again] = carry([error, shared, error, shared] as const)
+          expect(first).to.be.instanceOf(RangeError).and.to.equal(second).and.to.equal(first.cause)
+          expect(other).to.equal(again).and.to.deep.equal(shared)
+          expect(Object.entries(first)).to.deep.equal([['__proto__', 1]])
+        })
+      })
 
     it('values of another realm', () => {
       const foreign = runInNewContext(
@@ -531,7 +551,8 @@ describe('Codec', () => {
       ['a string as tree', 'text', Code.tree],
       ['what occurs once as tree', [new Map([[{ x: 1n }, new Set([new Date()])]]), '\ud800', -0], Code.tree],
       ['what occurs twice as tree', { a: shared, b: shared }, Code.tree],
-      ['errors as graph', [new Error('x')], Code.graph],
+      ['errors as tree', [new Error('x', { cause: new DOMException('y') })], Code.tree],
+      ['regular expressions as graph', [/x/], Code.graph],
     ] as const)
       it(`sends ${what}`, () => expect(sent(value).type).to.equal(code))
   })
@@ -709,6 +730,8 @@ describe('Codec', () => {
         [[7, '(', '', 0]],
         [[7, 'a', 'zz', 0]],
         [[7, 5, '', 0]],
+        [[8, 8, 0]],
+        [[8, 'length', 0]],
         [[9, 'text']],
       ])
         refuse(Code.graph, table(nodes))
@@ -720,6 +743,7 @@ describe('Codec', () => {
         { x: 1, y: [1.5, 'text', null], at: new Date(5), big: 2n ** 70n },
         Array.from({ length: 20 }, (_, i) => ({ i, name: `n${i}`, set: new Set([i]) })),
         new Map<unknown, unknown>([[{ a: -0 }, [/x/g, new TypeError('bad')]]]),
+        new AggregateError([new TypeError('bad', { cause: 1 })]),
         [Buffer.from('abc'), new Float64Array(3), new DataView(new ArrayBuffer(3)), '\ud800'],
       ]
       const corpus = values.map(sent)
@@ -754,8 +778,8 @@ describe('Codec', () => {
   })
   it('does not go on with the memory of a large graph', () => {
     const own = new Codec()
-    own.encode([new Error('x'), 'x'.repeat(8 << 20)])
-    expect(own.encode([new Error('x')]).body.buffer.byteLength).to.be.below(1 << 20)
+    own.encode([/x/, 'x'.repeat(8 << 20)])
+    expect(own.encode([/x/]).body.buffer.byteLength).to.be.below(1 << 20)
   })
 
   for (const length of [3, 40_000, 2_000_000])

@@ -173,7 +173,8 @@ describe('a message in parts', () => {
     expect(codec.encode({ large }, bytes - 1).type).to.equal(Code.parts)
     // So that nobody takes it for one that goes at once.
     expect(codec.encode({ large }, bytes - 1).bytes).to.be.at.least(bytes)
-    expect(codec.encode({ large, error: new Error('x') }, 0).type).to.equal(Code.graph)
+    expect(codec.encode({ large, pattern: /x/ }, 0).type).to.equal(Code.graph)
+    expect(codec.encode(Object.assign(new Error('x'), { large }), 0).type).to.equal(Code.parts)
     expect(codec.encode([large.subarray(1), 'x'.repeat(10 * PART_BYTES)], 0)).to.include({ type: Code.tree })
     expect(codec.encode(large, 0).type).to.equal(1 + TYPED_ARRAYS.indexOf(Float64Array))
     expect(codec.encode({ small: 1 }, 0))

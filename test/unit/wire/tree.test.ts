@@ -187,6 +187,7 @@ describe('the form of trees', () => {
         many(length),
         many(length).map(String),
         [many(length), 'text', [many(length - 1), { x: 'é'.repeat(length) }], new Uint8Array(length)],
+        [many(length), Object.assign(new RangeError('last'), many(LONG_COUNT).map(String))],
       ]) {
         const { type, bytes, body } = new Codec().encode(value)
         const copy = new Codec().decode(type, new Uint8Array(body.buffer, body.byteOffset, bytes))
@@ -213,7 +214,7 @@ describe('the form of trees', () => {
     ['no value before the text', parts([], [], [String.fromCharCode(Tag.null)]), 'it ends within the value'],
     ['text that begins within a byte', parts([Tag.null], [], ['ab']).fill(0x40, 16, 22), 'its parts are not in order'],
     ['two values', message([1, 2]), 'it holds more than a value'],
-    ['an unknown tag', message([[Tag.again + 1]]), 'it holds what no message carries'],
+    ['an unknown tag', message([[Tag.error + 1]]), 'it holds what no message carries'],
     ['more words than bytes', Buffer.concat([Buffer.from([9, 0, 0, 0, 0, 0, 0, 0]), new Uint8Array(16)]), 'its parts are not in order'], // prettier-ignore
     ['tags that begin within a byte', message([5]).fill(0x40, 8, 16), 'its parts are not in order'],
     ['tags that begin nowhere', message([5]).fill(0xff, 8, 16), 'its parts are not in order'],
@@ -253,6 +254,10 @@ describe('the form of trees', () => {
       ]),
       'an object that was not there',
     ],
+    ['an error without a class', parts([Tag.error, 0]), 'it ends within the value'],
+    ['an error of an unknown class', parts([Tag.error, 0], [8, 0]), 'an error of no class'],
+    ['an error that is too large', parts([Tag.error, 1, Tag.null], [0, 0]), 'it ends within the value'],
+    ['an error whose key is no string', parts([Tag.error, 1, Tag.null, Tag.null], [0, 0]), 'a key that no message carries'], // prettier-ignore
     ['a date without time', message([[Tag.date]]), 'it ends within the value'],
     ['a block that is too long', parts([Tag.block, 2], [9], [], 8), 'a block that is not there'],
     ['a block of negative length', parts([Tag.block, 2], [-8], [], 8), 'a block that is not there'],
