@@ -14,7 +14,7 @@ const RATIOS: readonly (readonly [string, string])[] = [
 ]
 const NOTHING = '-'
 /** Works whose size is no number of bytes that travel, or is always the same. Size 0 and 1 say nothing anywhere. */
-const SIZELESS = ['pingpong-records', 'barrier', 'mandelbrot', 'jacobi', 'tasks', 'group-by']
+const SIZELESS = ['pingpong-records', 'pingpong-events', 'barrier', 'mandelbrot', 'jacobi', 'tasks', 'group-by']
 /** Works whose sizes count something else than bytes. */
 const COUNTED: Readonly<Record<string, string>> = {
   'first-messages': 'messages',

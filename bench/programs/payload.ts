@@ -13,6 +13,10 @@ export function record(id: number): ParticleRecord {
   return { id, name: `particle ${id}`, mass: 1.5, position: [0.125, id / 8, -3.5], charged: id % 2 === 1 }
 }
 
+function event(time: number): object {
+  return time % 2 === 0 ? { type: 'move', x: time, time } : { type: 'key', code: time, time }
+}
+
 export function makeArray(bytes: number): Float64Array {
   return Float64Array.from({ length: bytes / 8 }, (_, index) => index)
 }
@@ -21,6 +25,8 @@ export function makePayload(payload: Payload, size: number): unknown {
   if (payload === 'array') return makeArray(size)
   if (payload === 'field') return { step: 3, field: makeArray(size) }
   if (payload === 'record') return record(7)
+  if (payload === 'nested') return { id: 7, user: { name: 'Ada', age: 36 }, query: { page: 2, sort: 'date' } }
+  if (payload === 'events') return Array.from({ length: size }, (_, index) => event(index))
   return Array.from({ length: size }, (_, index) => record(index))
 }
 

@@ -14,8 +14,8 @@ export interface Point {
   readonly windows: number
 }
 
-/** A typed array of `size` bytes; an object that holds one; one small record; a plain array of `size` records. */
-const PAYLOADS = ['array', 'field', 'record', 'records'] as const
+/** A typed array of `size` bytes; an object that holds one; a small record; one that holds others; `size` records of one kind, or of two. */
+const PAYLOADS = ['array', 'field', 'record', 'nested', 'records', 'events'] as const
 export type Payload = (typeof PAYLOADS)[number]
 
 export interface Task {

@@ -93,9 +93,19 @@ def ping_pong_array(nbytes, clock):
     return clock.one_way()
 
 
+def event(time):
+    if time % 2 == 0:
+        return {'type': 'move', 'x': time, 'time': time}
+    return {'type': 'key', 'code': time, 'time': time}
+
+
 def make_object(payload, count):
     if payload == 'field':
         return {'step': 3, 'field': make_array(count)}
+    if payload == 'nested':
+        return {'id': 7, 'user': {'name': 'Ada', 'age': 36}, 'query': {'page': 2, 'sort': 'date'}}
+    if payload == 'events':
+        return [event(i) for i in range(count)]
     return record(7) if payload == 'record' else [record(i) for i in range(count)]
 
 

@@ -142,11 +142,12 @@ export class TreeEncoder {
   }
 
   #record(record: object, depth: number): boolean {
-    const { last } = this.#shapes
-    if (last === undefined || !hasKeys(record, last.keys)) return this.#otherRecord(record, depth)
+    const expected = this.#shapes.last?.next
+    if (expected === undefined || !hasKeys(record, expected.keys)) return this.#otherRecord(record, depth)
     if (Object.getOwnPropertySymbols(record).length !== 0) return false
-    if (!this.#shape(last)) return this.#otherRecord(record, depth)
-    const { keys } = last
+    if (!this.#shape(expected)) return this.#otherRecord(record, depth)
+    this.#shapes.last = expected
+    const { keys } = expected
     let i = 0
     for (const key in record) {
       // A getter may have changed the record.
@@ -156,14 +157,14 @@ export class TreeEncoder {
     return i === keys.length
   }
 
-  /** Writes a record whose keys differ from those of the record before. */
+  /** Writes a record whose keys are not the expected ones. */
   #otherRecord(record: object, depth: number): boolean {
     const keys = Object.keys(record)
     const values = valuesOf(record, keys)
     const { length } = keys
     // A getter may have changed the record.
     if (values.length !== length || Object.getOwnPropertySymbols(record).length !== 0) return false
-    const shape = this.#shapes.of(keys)
+    const shape = this.#shapes.of(keys, this.#shapesWritten < MESSAGE_SHAPES)
     if (shape === undefined || !this.#shape(shape)) return this.#dictionary(keys, values, depth)
     for (let i = 0; i < length; i++) if (!this.#value(values[i], depth + 1)) return false
     return true

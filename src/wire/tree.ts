@@ -86,40 +86,55 @@ export interface Shape {
   /** The message, as the encoder counts, in which it was told last, and its number there. */
   message: number
   index: number
+  /** The shape of the object that came after the latest object of this shape. */
+  next: Shape | undefined
 }
 
-/** A power of two. */
-const SLOTS = 256
+/** A sender or a receiver that knows so many shapes forgets them all. */
+const KNOWN_SHAPES = 256
 /** Keys with a longer text make no shape: they would be kept for long. */
 const KNOWN_CHARACTERS = 8192
 /** An object with more keys may be a row of a wide table, or a dictionary whose keys never come again. */
 const FEW_KEYS = 16
 
-/** The sender's: finds the shape that has the same keys. Of two that share a slot the later one stays. */
+/** The sender's: finds the shape that has the same keys. */
 export class Shapes {
-  readonly #slots: (Shape | undefined)[] = Array.from({ length: SLOTS }, () => undefined)
-  /** The one that was found last: most often it is the next too. */
+  /** By the hashes of their keys. More than a few keys get their shape when they come again, and have `undefined` until then. */
+  readonly #known = new Map<number, Shape | undefined>()
+  /** Of the latest object. Most often the next object has its `next` shape, because rows and messages repeat the order of their objects. */
   last: Shape | undefined = undefined
-  /** By their slots: keys that are more than a few and have come once. They get a shape if they come again. */
-  readonly #candidates = new Map<number, readonly string[]>()
 
-  /** Undefined for keys that make no shape. */
-  of(keys: readonly string[]): Shape | undefined {
-    if (this.last !== undefined && isSame(this.last.keys, keys)) return this.last
-    if (keys.length > SHAPE_KEYS) return undefined
-    const slot = slotOf(keys)
-    const known = this.#slots[slot]
-    if (known !== undefined && isSame(known.keys, keys)) return (this.last = known)
-    if (keys.reduce((characters, key) => characters + key.length, 0) > KNOWN_CHARACTERS) return undefined
-    if (keys.length > FEW_KEYS && !isSame(this.#candidates.get(slot) ?? [], keys)) {
-      this.#candidates.set(slot, keys)
-      return undefined
-    }
-    const text = Buffer.from(keys.map((key) => `${key}\0`).join(''))
-    // A key may hold a zero or what UTF-8 cannot carry.
-    if (keys.includes('__proto__') || !isSame(split(text.toString()) ?? [], keys)) return undefined
-    return (this.last = this.#slots[slot] = { keys, words: wordsOf(text), bytes: text.length, message: 0, index: 0 })
+  /** Returns undefined for keys that make no shape. @param mayAdd false if the caller cannot use a new shape */
+  of(keys: readonly string[], mayAdd: boolean): Shape | undefined {
+    const shape = this.last !== undefined && isSame(this.last.keys, keys) ? this.last : this.#find(keys, mayAdd)
+    if (shape === undefined) return undefined
+    if (this.last !== undefined) this.last.next = shape
+    return (this.last = shape)
   }
+
+  #find(keys: readonly string[], mayAdd: boolean): Shape | undefined {
+    if (keys.length > SHAPE_KEYS) return undefined
+    const hash = hashOfKeys(keys)
+    const known = this.#known.get(hash)
+    if (known !== undefined && isSame(known.keys, keys)) return known
+    if (!mayAdd) return undefined
+    const shape = keys.length <= FEW_KEYS || this.#known.has(hash) ? newShape(keys) : undefined
+    if (this.#known.size === KNOWN_SHAPES) {
+      this.#known.clear()
+      // It leads to the forgotten shapes.
+      this.last = undefined
+    }
+    this.#known.set(hash, shape)
+    return shape
+  }
+}
+
+function newShape(keys: readonly string[]): Shape | undefined {
+  if (keys.reduce((characters, key) => characters + key.length, 0) > KNOWN_CHARACTERS) return undefined
+  const text = Buffer.from(keys.map((key) => `${key}\0`).join(''))
+  // A key may hold a zero or what UTF-8 cannot carry.
+  if (keys.includes('__proto__') || !isSame(split(text.toString()) ?? [], keys)) return undefined
+  return { keys, words: wordsOf(text), bytes: text.length, message: 0, index: 0, next: undefined }
 }
 
 /** True when `Object.keys` of a plain object are these; false perhaps, when its prototype has enumerable properties. */
@@ -129,12 +144,18 @@ export function hasKeys(record: object, keys: readonly string[]): boolean {
   return i === keys.length
 }
 
-function slotOf(keys: readonly string[]): number {
-  const { length } = keys
-  if (length === 0) return 0
-  const first = keys[0] as string
-  const last = keys[length - 1] as string
-  return (length + 37 * first.length + 101 * last.length + 7 * first.charCodeAt(0) + last.charCodeAt(0)) & (SLOTS - 1)
+/** Adds a word to a hash. The result has 30 bits, so V8 needs no object for it. */
+function mix(hash: number, word: number): number {
+  return Math.imul(hash ^ word, 16_777_619) >>> 2
+}
+
+function hashOfKeys(keys: readonly string[]): number {
+  let hash = 0
+  for (const key of keys) {
+    hash = mix(hash, key.length)
+    for (let i = 0; i < key.length; i++) hash = mix(hash, key.charCodeAt(i))
+  }
+  return hash
 }
 
 function isSame(some: readonly string[], others: readonly string[]): boolean {
@@ -157,26 +178,32 @@ function wordsOf(text: Uint8Array): Int32Array {
 
 /** The receiver's: the keys that a text stands for. */
 export class KeyTexts {
-  readonly #known = new Map<string, KnownKeys>()
+  /** By the hashes of their texts. */
+  readonly #known = new Map<number, KnownKeys>()
   /** Most often the latest text is the next one, too. */
-  #last = { words: new Int32Array(0), bytes: 0, keys: [] as readonly string[] }
+  #last: KnownKeys | undefined = undefined
 
   /** The keys whose text has `bytes` bytes from the word `at` on. Throws an `Error` when no `Shapes` has made it. */
   keysOf({ words }: Memory, at: number, bytes: number): readonly string[] {
-    if (this.#last.bytes === bytes && isAt(this.#last.words, words, at)) return this.#last.keys
+    if (this.#last?.bytes === bytes && isAt(this.#last.words, words, at)) return this.#last.keys
+    return (this.#last = this.#find(words, at, bytes)).keys
+  }
+
+  #find(words: Int32Array, at: number, bytes: number): KnownKeys {
+    const end = at + padded(bytes) / 4
+    let hash = 0
+    for (let i = at; i < end; i++) hash = mix(hash, words[i] as number)
+    const known = this.#known.get(hash)
+    if (known?.bytes === bytes && isAt(known.words, words, at)) return known
     // Others may change the memory meanwhile.
-    const copy = words.slice(at, at + padded(bytes) / 4)
-    const text = Buffer.from(copy.buffer).toString('utf8', 0, bytes)
-    const known = this.#known.get(text) ?? keysIn(text)
-    if (this.#known.size === SLOTS) this.#known.clear()
-    this.#known.set(text, known)
-    this.#last = { words: copy, bytes, keys: known.keys }
-    return known.keys
+    const added = keysIn(words.slice(at, end), bytes)
+    if (this.#known.size === KNOWN_SHAPES) this.#known.clear()
+    this.#known.set(hash, added)
+    return added
   }
 }
 
-interface KnownKeys {
-  readonly keys: readonly string[]
+interface KnownKeys extends Pick<Shape, 'keys' | 'words' | 'bytes'> {
   /**
    * An object with these keys, if they are more than a few. V8 makes a hash table of an object that gets many keys one by one, unless it
    * knows such an object. The program's loops over hash tables take ten times as long.
@@ -184,10 +211,11 @@ interface KnownKeys {
   readonly example: object | undefined
 }
 
-function keysIn(text: string): KnownKeys {
-  const keys = split(text)?.map(asKey)
+function keysIn(words: Int32Array, bytes: number): KnownKeys {
+  const keys = split(Buffer.from(words.buffer).toString('utf8', 0, bytes))?.map(asKey)
   if (keys === undefined || keys.length > SHAPE_KEYS || !keys.every(isKey)) throw new Error('no keys of a shape')
-  return { keys, example: keys.length > FEW_KEYS ? Object.fromEntries(keys.map((key) => [key, 0])) : undefined }
+  const example = keys.length > FEW_KEYS ? Object.fromEntries(keys.map((key) => [key, 0])) : undefined
+  return { keys, words, bytes, example }
 }
 
 function isAt(some: Int32Array, words: Int32Array, at: number): boolean {

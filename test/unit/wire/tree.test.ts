@@ -13,6 +13,7 @@ import {
   Tag,
   TREE_DEPTH,
 } from '../../../src/wire/tree.ts'
+import { Random } from '../../support/random.ts'
 
 const codec = new Codec()
 
@@ -116,6 +117,27 @@ describe('the form of trees', () => {
     }
   })
 
+  it('does not repeat the keys of objects that take turns, however alike they are', () => {
+    const events = Array.from({ length: 300 }, (_, i) => ({ type: 'event', [`field ${i % 30}`]: i, time: i }))
+    expect(Buffer.from(sent(events)).toString('latin1').split('field 9').length - 1).to.equal(1)
+    expect(arrived(events)).to.deep.equal(events)
+  })
+
+  it('carries objects in any order after those of earlier messages', () => {
+    const random = new Random(7)
+    const [sender, receiver] = [new Codec(), new Codec()]
+    const record = (kinds: number, depth = 0): object => {
+      const keys = Array.from({ length: random.pick([0, 1, 2, 2, 20]) }, () => `k${random.below(kinds)}`)
+      return Object.fromEntries(keys.map((key, i) => [key, i === 0 && depth < 2 ? record(kinds, depth + 1) : i]))
+    }
+    for (let round = 0; round < 300; round++) {
+      const kinds = random.pick([2, 5, 1000])
+      const value = Array.from({ length: random.pick([1, 3, 2 * MESSAGE_SHAPES]) }, () => record(kinds))
+      const copy = receiver.decode(Code.tree, sender.encode(value).body as Uint8Array)
+      expect(JSON.stringify(copy), `round ${round}`).to.equal(JSON.stringify(value))
+    }
+  })
+
   it('carries keys of any characters', () => {
     const keys = [
       '',
@@ -148,6 +170,12 @@ describe('the form of trees', () => {
     const value = [{ a: 1, b: 2, c: 3 }, { a: 1, x: 2, c: 3 }, { a: 1, b: 2 }, { c: 1, b: 2, a: 3 }, { a: 1, b: 2, c: 4 }] // prettier-ignore
     expect(arrived(value)).to.deep.equal(value)
     expect((arrived(value) as object[]).map((object) => Object.keys(object).join(''))).to.deep.equal(['abc', 'axc', 'ab', 'cba', 'abc']) // prettier-ignore
+  })
+
+  it('tells apart keys that have the same hash', () => {
+    // The first two for the sender, the last two for the receiver.
+    const value = ['key1g3j', 'key44m0', 's1y4yrc', '8dq1quq'].map((key, i) => ({ [key]: i }))
+    expect(arrived([value, structuredClone(value)])).to.deep.equal([value, value])
   })
 
   it('carries typed arrays of any length beside each other, in one copy of their bytes', () => {
