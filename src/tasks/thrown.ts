@@ -6,11 +6,12 @@
 import { inspect, types } from 'node:util'
 import { readOr } from '../errors.ts'
 import { findClasses } from '../node-internals.ts'
+import { keepsClass, KNOWN_KEYS } from '../wire/error-fields.ts'
 import { codec, encodeRecord, packItem, unpackItem, type Item } from './values.ts'
 
 export interface Thrown {
   readonly value: unknown
-  /** Of the value and of the errors within it. */
+  /** Of the value and of the errors within it, unless a message loses nothing of them. */
   readonly details: readonly ErrorDetails[]
   readonly place: string
   readonly rank: number
@@ -57,14 +58,21 @@ export function describeThrown(thrown: unknown, rank: number, place: string): Th
   const errors = new Set([thrown].filter(isError))
   // The loop also reaches the errors that it adds.
   for (const error of errors) {
-    const { classes, hidden } = describeClasses(error)
-    for (const [key, { value: own, enumerable }] of Object.entries(Object.getOwnPropertyDescriptors(error))) {
-      const isHidden = enumerable === false && key !== 'stack'
+    const { classes, getters } = ancestryOf(Object.getPrototypeOf(error) as object | null)
+    const hidden = new Map<string, unknown>()
+    for (const key of getters) {
+      const got = readOr(undefined, () => Reflect.get(error, key) as unknown)
+      if (got !== undefined && isCarried(got)) hidden.set(key, got)
+    }
+    for (const key of Object.getOwnPropertyNames(error)) {
+      const { value: own, enumerable }: PropertyDescriptor = Object.getOwnPropertyDescriptor(error, key) ?? {}
+      const isHidden = enumerable === false && !KNOWN_KEYS.includes(key)
       if (isHidden && (isError(own) || isCarried(own))) hidden.set(key, sendable(own, copies))
       for (const inner of readOr(false, () => Array.isArray(own)) ? (own as unknown[]) : [own])
         if (isError(inner) && errors.size < MOST_ERRORS) errors.add(inner)
     }
-    details.push({ error: (error === thrown ? value : sendable(error, copies)) as Error, classes, hidden })
+    const sent = (error === thrown ? value : sendable(error, copies)) as Error
+    if (sent !== error || hidden.size > 0 || !keepsClass(error)) details.push({ error: sent, classes, hidden })
   }
   return { value, details, rank, place }
 }
@@ -88,21 +96,30 @@ export async function reviveUncaught(item: Item): Promise<{ readonly cause?: unk
   return thrown === undefined ? {} : { cause: await reviveThrown(thrown) }
 }
 
-/** The classes of an error, and the values of their getters that a message carries. */
-function describeClasses(error: Error): { readonly classes: ClassText[]; readonly hidden: Map<string, unknown> } {
+/** What the errors of one class have in common. */
+interface Ancestry extends Pick<ErrorDetails, 'classes'> {
+  /** The keys of the getters of those classes. */
+  readonly getters: readonly string[]
+}
+
+const ancestries = new WeakMap<object, Ancestry>()
+
+function ancestryOf(own: object | null): Ancestry {
+  const before = own && ancestries.get(own)
+  if (before) return before
   const prototypes: object[] = []
-  for (let next: unknown = error; (next = Object.getPrototypeOf(next)) !== null;) prototypes.push(next as object)
+  for (let next = own; next !== null; next = Object.getPrototypeOf(next) as object | null) prototypes.push(next)
   const classes: ClassText[] = []
-  const hidden = new Map<string, unknown>()
+  const getters: string[] = []
   // The last two are those of Error and Object.
   for (const prototype of prototypes.slice(0, -2))
     for (const [key, property] of Object.entries(Object.getOwnPropertyDescriptors(prototype))) {
       const type: unknown = key === 'constructor' ? property.value : undefined
       if (typeof type === 'function' && type.name !== 'NodeError') classes.push([type.name, String(type)])
-      const value: unknown = property.get && readOr(undefined, () => Reflect.get(error, key) as unknown)
-      if (value !== undefined && isCarried(value)) hidden.set(key, value)
+      if (property.get !== undefined) getters.push(key)
     }
-  return { classes, hidden }
+  if (own !== null) ancestries.set(own, { classes, getters })
+  return { classes, getters }
 }
 
 /** Deeper within an error, there is text in place of what a message cannot carry. */
@@ -127,7 +144,7 @@ function sendable(value: unknown, copies = new Map<unknown, object>(), depth = 0
   // Without calls of getters, which may throw.
   for (const [key, { value: own, enumerable }] of Object.entries(Object.getOwnPropertyDescriptors(value)))
     if (enumerable === true) keep(key, own, true)
-  for (const key of isError(value) ? ['name', 'message', 'stack', 'code', 'cause', 'errors'] : []) {
+  for (const key of isError(value) ? ['name', ...KNOWN_KEYS] : []) {
     const own = readOr(undefined, () => Reflect.get(value, key) as unknown)
     if (own !== undefined && !Object.keys(copy).includes(key)) keep(key, own, false)
   }

@@ -74,6 +74,7 @@ let isClosing = false
 /** @param isQueued the piece is a call from the queue */
 const clientAt = (id: number, isQueued: boolean): Client => ({
   rank,
+  isAlone: concurrency === 1,
   isFull,
   onStart: () => void begun++,
   onAwait(awaited) {

@@ -1,5 +1,5 @@
 // A program that is no rank starts a pool, and ends as its argument says.
-import { deepEqual, equal, rejects } from 'node:assert/strict'
+import { deepEqual, doesNotMatch, equal, rejects } from 'node:assert/strict'
 import { setImmediate } from 'node:timers/promises'
 import { startPool } from 'zmpi/pool'
 
@@ -28,6 +28,8 @@ for (const [n, result] of (await Promise.all(calls)).entries())
   deepEqual(result, [{ n }, n % 2 === 0 ? new Float64Array(20_000).fill(n) : n])
 equal('name' in tasks, false)
 await rejects(tasks.fail(), (error: RangeError & { detail: number }) => {
+  // The calls that have brought the task to its rank would fill the stack.
+  doesNotMatch(error.stack ?? '', /tasks[/\\]worker\./)
   return error instanceof RangeError && error.detail === 7 && /work\.ts:\d+/.test(error.stack ?? '')
 })
 

@@ -96,6 +96,19 @@ describe('what a task throws', () => {
     expect(Object.keys(copy)).to.deep.equal([])
   })
 
+  it('keeps what each error has for itself, also if its class is one of the language', async () => {
+    class Status extends Error {
+      get status(): number {
+        return Number(this.message)
+      }
+    }
+    for (const status of [404, 503]) {
+      expect(await arrived(new Status(String(status)))).to.have.own.property('status', status)
+      const copy = await arrived(Object.defineProperty(new TypeError('plain'), 'status', { value: status }))
+      expect(copy).to.be.instanceOf(TypeError).and.to.include({ message: 'plain', status })
+    }
+  })
+
   it('tells classes apart that one function has made, and keeps the parent of a class that the caller lacks', async () => {
     class Http extends Error {}
     const make = (name: string) => ({ [name]: class extends Http {} })[name] as typeof Http
