@@ -53,7 +53,9 @@ let newError: (() => Error) | undefined
 function prepareNewError(): () => Error {
   // Most programs send no error, and this module takes milliseconds to load.
   const { deserialize, serialize } = process.getBuiltinModule('node:v8')
-  const bytes = serialize(Object.defineProperty(new Error(), 'stack', { value: undefined }))
+  const model = new Error()
+  delete model.stack
+  const bytes = serialize(model)
   return () => deserialize(bytes) as Error
 }
 

@@ -132,6 +132,8 @@ export class TreeDecoder {
         return this.#again(this.#count())
       case Tag.error:
         return this.#error(this.#count(), depth)
+      case Tag.nullObject:
+        return this.#nullObject(depth)
       default:
         throw new Error('it holds what no message carries')
     }
@@ -186,6 +188,14 @@ export class TreeDecoder {
       object[key] = this.#value(depth + 1)
     }
     return object
+  }
+
+  #nullObject(depth: number): unknown {
+    const tag = this.#byte()
+    if (tag !== Tag.object && tag !== Tag.shape && tag !== Tag.dictionary) throw new Error('an object that is none')
+    const count = this.#count()
+    const keys = tag === Tag.dictionary ? undefined : tag === Tag.shape ? this.#tell(count) : this.#shape(count)
+    return Object.setPrototypeOf(keys === undefined ? this.#dictionary(count, depth) : this.#object(keys, depth), null)
   }
 
   #array(count: number, depth: number): unknown {

@@ -35,7 +35,7 @@ const FIRST_TAG_BYTES = 4096
 const KEPT_VIEWS = 1024
 /** The most numbers, and bytes of tags, that a value takes without its elements. */
 const VALUE_WORDS = 2
-const VALUE_TAG_BYTES = 2
+const VALUE_TAG_BYTES = 3
 /** Up to this length, a loop copies bytes more quickly than a call. */
 const SMALL_BYTES = 48
 const NONE: readonly Uint8Array[] = Object.freeze([])
@@ -127,6 +127,7 @@ export class TreeEncoder {
     if (Array.isArray(value)) return this.#array(value, depth)
     const prototype: unknown = Object.getPrototypeOf(value)
     if (prototype === Object.prototype) return this.#record(value, depth)
+    if (prototype === null) return this.#nullObject(value, depth)
     const code = rawCodeOf(value)
     if (code !== undefined) return this.#block(value, code)
     if (value instanceof Error) return this.#error(value, depth)
@@ -155,6 +156,14 @@ export class TreeEncoder {
       if (!this.#value((record as Readonly<Record<string, unknown>>)[key], depth + 1)) return false
     }
     return i === keys.length
+  }
+
+  /** Such as a parsed query, or a row of `node:sqlite`. */
+  #nullObject(object: object, depth: number): boolean {
+    // It may be a Date, for example, that has lost its prototype.
+    if (Object.prototype.toString.call(object) !== '[object Object]') return false
+    this.#tag(Tag.nullObject)
+    return this.#record(object, depth)
   }
 
   /** Writes a record whose keys are not the expected ones. */

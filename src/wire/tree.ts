@@ -51,6 +51,8 @@ export const Tag = Object.freeze({
   again: 18,
   /** [fields]: as many pairs of a string and a value follow. `type` and `hidden` of wire/error-fields are the next of the numbers. */
   error: 19,
+  /** An `object`, a `shape` or a `dictionary` follows, which has no prototype. */
+  nullObject: 20,
 } as const)
 
 /** More memory than this is not kept for the next message. */

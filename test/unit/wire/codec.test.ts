@@ -34,7 +34,7 @@ function arrived<T>(value: T): T {
 
 function expectCarried(value: unknown): void {
   // Object.is for what is inside too: −0 is not 0, a hole is not undefined, prototypes count.
-  for (const copy of [arrived(value), codec.copy(value)])
+  for (const copy of [arrived(value), codec.copy(value), arrived({ value, beside: /a graph/ }).value])
     expect(isDeepStrictEqual(copy, value), `${inspect(value)} arrived as ${inspect(copy)}`).to.equal(true)
 }
 
@@ -576,6 +576,7 @@ describe('Codec', () => {
       [new Set([1, new Point()]), 'value element 1 is an instance of Point'],
       [{ at: new Point() }, 'value.at is an instance of Point'],
       [new Error('x', { cause: new Point() }), 'value.cause is an instance of Point'],
+      [[Object.setPrototypeOf(new Date(), null)], 'value[0] is an object of the kind [object Date]'],
       [{ [symbol]: 1 }, 'value has a symbol as key, Symbol(secret)'],
       [[{ a: 1 }, { a: 1, [symbol]: 1 }], 'value[1] has a symbol as key'],
       [Object.assign([1], { [symbol]: 1 }), 'value has a symbol as key'],

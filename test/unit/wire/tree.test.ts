@@ -166,6 +166,26 @@ describe('the form of trees', () => {
       }
   })
 
+  it('carries objects without a prototype beside others with the same keys', () => {
+    for (const length of [0, 2, 17, SHAPE_KEYS + 1]) {
+      const plain = Object.fromEntries(Array.from({ length }, (_, i) => [`key ${i}`, i]))
+      const bare = (): object => Object.assign(Object.create(null) as object, plain)
+      const cycle = bare()
+      const value = [bare(), plain, bare(), { ...plain }, Object.assign(cycle, { cycle, constructor: 1 }), cycle]
+      const copy = arrived(value) as object[]
+      expect(isDeepStrictEqual(copy, value), `${length} keys`).to.equal(true)
+      expect(copy[5]).to.equal(copy[4])
+    }
+  })
+
+  it('makes room for the tags of an object without a prototype', () => {
+    for (let length = 4085; length < 4100; length++) {
+      const value = [Array.from({ length }, () => null), Object.assign(Object.create(null) as object, { a: 1 })]
+      const { type, body } = new Codec().encode(value)
+      expect(isDeepStrictEqual(codec.decode(type, body as Uint8Array), value), `length ${length}`).to.equal(true)
+    }
+  })
+
   it('tells apart objects whose keys differ in one place only', () => {
     const value = [{ a: 1, b: 2, c: 3 }, { a: 1, x: 2, c: 3 }, { a: 1, b: 2 }, { c: 1, b: 2, a: 3 }, { a: 1, b: 2, c: 4 }] // prettier-ignore
     expect(arrived(value)).to.deep.equal(value)
@@ -242,7 +262,7 @@ describe('the form of trees', () => {
     ['no value before the text', parts([], [], [String.fromCharCode(Tag.null)]), 'it ends within the value'],
     ['text that begins within a byte', parts([Tag.null], [], ['ab']).fill(0x40, 16, 22), 'its parts are not in order'],
     ['two values', message([1, 2]), 'it holds more than a value'],
-    ['an unknown tag', message([[Tag.error + 1]]), 'it holds what no message carries'],
+    ['an unknown tag', message([[Tag.nullObject + 1]]), 'it holds what no message carries'],
     ['more words than bytes', Buffer.concat([Buffer.from([9, 0, 0, 0, 0, 0, 0, 0]), new Uint8Array(16)]), 'its parts are not in order'], // prettier-ignore
     ['tags that begin within a byte', message([5]).fill(0x40, 8, 16), 'its parts are not in order'],
     ['tags that begin nowhere', message([5]).fill(0xff, 8, 16), 'its parts are not in order'],
@@ -286,6 +306,7 @@ describe('the form of trees', () => {
     ['an error of an unknown class', parts([Tag.error, 0], [8, 0]), 'an error of no class'],
     ['an error that is too large', parts([Tag.error, 1, Tag.null], [0, 0]), 'it ends within the value'],
     ['an error whose key is no string', parts([Tag.error, 1, Tag.null, Tag.null], [0, 0]), 'a key that no message carries'], // prettier-ignore
+    ['an array without a prototype', message([[Tag.nullObject], [Tag.array, 0]]), 'an object that is none'],
     ['a date without time', message([[Tag.date]]), 'it ends within the value'],
     ['a block that is too long', parts([Tag.block, 2], [9], [], 8), 'a block that is not there'],
     ['a block of negative length', parts([Tag.block, 2], [-8], [], 8), 'a block that is not there'],
