@@ -24,6 +24,7 @@ const COUNTED: Readonly<Record<string, string>> = {
   'pool-steps': 'calls',
   'pool-records': 'calls',
   'pool-buffers': 'calls',
+  'pool-query': 'calls',
   'pool-uneven': 'items',
   'pool-map': 'numbers',
 }

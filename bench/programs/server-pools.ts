@@ -10,9 +10,11 @@
  *   steps     the same, but each does a fixed amount of work, however often it is interrupted
  *   records   the same, but each returns 1,000 records
  *   buffers   the same, but each has 100 KB, which it returns
+ *   query     the same, but each has a parsed query and a user, which it returns
  *   uneven    a map over `size` items, of which the last 2 % take 10 ms each; a pool without maps gets a call for each
  *   map       a map over `size` numbers, beside Python's multiprocessing.Pool
  */
+import { parse } from 'node:querystring'
 import { fileURLToPath } from 'node:url'
 import { startPool } from 'zmpi/pool'
 import { batches, parseTasks, report, takeTurn } from './task.ts'
@@ -36,6 +38,7 @@ const WARM_ROUNDS: Readonly<Record<string, number>> = {
   steps: 30,
   records: 50,
   buffers: 30,
+  query: 30,
   uneven: 10,
 }
 
@@ -87,6 +90,7 @@ const REQUESTS: Readonly<Record<string, readonly [keyof Tasks, unknown]>> = {
   steps: ['mix', 150_000],
   records: ['records', 1000],
   buffers: ['echo', new Uint8Array(100_000).fill(1)],
+  query: ['echo', { id: 1, query: parse('page=2&sort=date'), user: { name: 'Ada', roles: ['admin'] } }],
 }
 
 /** Any other failure would be quick, too. */

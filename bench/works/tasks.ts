@@ -53,6 +53,7 @@ const SERVER_WORKS = [
   { work: 'steps', size: 500, title: '500 requests of 150,000 steps, eight at a time' },
   { work: 'records', size: 200, title: '200 requests that return 1,000 records each, eight at a time' },
   { work: 'buffers', size: 500, title: '500 requests with 100 KB there and back, eight at a time' },
+  { work: 'query', size: 500, title: '500 requests with a parsed query there and back, eight at a time' },
   { work: 'uneven', size: 1000, title: 'a map over 1,000 items, of which only the last 20 compute, for 10 ms each' },
   { work: 'map', size: 1_000_000, title: 'a map over a million numbers' },
 ]
