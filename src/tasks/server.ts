@@ -1,5 +1,6 @@
 /** Runs pieces of work in the process that has the tasks, and answers for them. */
 import { AsyncResource } from 'node:async_hooks'
+import { NativePromise } from '../globals.ts'
 import { REPLY_TIME, type Piece, type Reply } from './work.ts'
 import { describeThrown, nameValue } from './thrown.ts'
 import { copyLast } from './values.ts'
@@ -34,8 +35,8 @@ export interface Client {
   readonly rank: number
   /** Throws when a message cannot carry the reply. Resolves with false if the other items are not needed. */
   readonly send: (reply: Reply) => boolean | Promise<boolean>
-  /** No other piece runs beside this one. */
-  readonly isAlone?: boolean
+  /** The piece may start after the caller of `perform` has returned. */
+  readonly mayStartLater?: boolean
   /** An item starts. */
   readonly onStart?: () => void
   /** Its task has returned a promise. @param awaited so many tasks have */
@@ -53,9 +54,8 @@ async function performHere(tasks: Tasks, piece: Piece, client: Client): Promise<
   const { rank, send } = client
   const run = tasks[task] as undefined | ((...values: unknown[]) => unknown)
   const describe = (error: unknown) => describeThrown(error, rank, `the task ${task} on rank ${rank}`)
-  // The stack of a task's error then lacks the calls that have brought the piece, which take long to record. Beside other pieces, the task
-  // must start at once: if it computes, this process must not take another piece first.
-  if (client.isAlone === true) await Promise.resolve()
+  // The stack of a task's error then lacks the calls that have brought the piece. V8 takes long to record them.
+  if (client.mayStartLater === true) await NativePromise.resolve()
   let results: unknown[] = []
   let since = performance.now()
   for (let index = 0; index < items.length; index++) {

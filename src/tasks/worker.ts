@@ -74,7 +74,8 @@ let isClosing = false
 /** @param isQueued the piece is a call from the queue */
 const clientAt = (id: number, isQueued: boolean): Client => ({
   rank,
-  isAlone: concurrency === 1,
+  // A rank with several places would take another call first. A rank on another host would ask for more work, which keeps it alive.
+  mayStartLater: concurrency === 1 && isNear,
   isFull,
   onStart: () => void begun++,
   onAwait(awaited) {

@@ -139,6 +139,7 @@ describe('a pool that a program starts', function () {
     'ends at once, or when all is done @more',
     'runs the functions of a program in the context of its call @more',
     'starts where the system hides its addresses and its memory @more',
+    'rejects a task that nothing can settle, also on another host @more',
     'does not run ahead of a slow loop @more',
     'does not run ahead of a loop that computes @more',
     'keeps one state for all ranks, whoever dies @more',

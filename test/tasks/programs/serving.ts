@@ -505,6 +505,14 @@ const rules: Record<string, () => Promise<void>> = {
     await Promise.all([lost, closed])
   },
 
+  async 'rejects a task that nothing can settle, also on another host'() {
+    for (const where of [{}, { launcher: 'local', hosts: 'other' }] as const) {
+      const work = new URL('work.js', import.meta.url)
+      await using pool = await startPool<typeof import('./work.ts')>(work, { ranks: 1, output: 'capture', ...where })
+      await rejects(pool.tasks.wait.run([], { timeout: 30_000 }), { code: 'ERR_RANK_FAILED', message: /code 13/ })
+    }
+  },
+
   'does not run ahead of a slow loop': () => checkLead({ results: 100, mostAhead: 50 }, () => pause(2)),
 
   'does not run ahead of a loop that computes': () =>
