@@ -185,8 +185,8 @@ export class Start {
       child.once('exit', (code: number | null, signal: NodeJS.Signals | null) => {
         this.#group = undefined
         if (pid !== undefined) reaper.release(pid)
-        // Output may be held open by others; what the command said itself is there by then.
-        setTimeout(() => resolve({ code: code ?? undefined, signal: signal ?? undefined }), 20)
+        // Others may hold the output open, so this cannot wait for its end. On a busy machine, the timer may run before Node reads anything.
+        setTimeout(() => setImmediate(resolve, { code: code ?? undefined, signal: signal ?? undefined }), 20)
       })
     })
   }
