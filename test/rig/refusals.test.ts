@@ -102,7 +102,7 @@ describeRig('a host that cannot be used', (rig) => {
   it('is told when its login never comes to an end', async () => {
     const hanging = script(
       'hanging-ssh',
-      'case "$*" in *" -G "*) exec ssh "$@";; *h2*) exec sleep 1000;; esac; exec ssh "$@"',
+      'case "$*" in *" -G "*) exec ssh "$@";; *" h2 "*) exec sleep 1000;; esac; exec ssh "$@"',
     )
     const job = rig.run(['-H', 'h1,h2', RING], { ZMPI_SSH: hanging, ZMPI_START_TIMEOUT: '6' })
     expect(await job.ended).to.equal(69)
