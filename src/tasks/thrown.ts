@@ -96,7 +96,7 @@ export async function reviveUncaught(item: Item): Promise<{ readonly cause?: unk
   return thrown === undefined ? {} : { cause: await reviveThrown(thrown) }
 }
 
-/** What the errors of one class have in common. */
+/** All errors of one class share these facts. */
 interface Ancestry extends Pick<ErrorDetails, 'classes'> {
   /** The keys of the getters of those classes. */
   readonly getters: readonly string[]

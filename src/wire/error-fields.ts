@@ -1,5 +1,5 @@
 /**
- * What a message carries of an error: its nearest class of the language, and its fields. Both forms of a value, `tree.ts` and `graph.ts`,
+ * A message carries an error as its nearest class of the language and its fields. Both forms of a value, `tree.ts` and `graph.ts`,
  * take an error apart with `fieldsOf`, and make it again with `emptyError` and `defineField`.
  */
 
