@@ -255,6 +255,9 @@ function hostFailure({ host = '', isLost, reason }: Partial<HostFailure> = {}): 
   return `${hosts} ${host} ${isLost === true ? 'was lost' : 'could not be used'}: ${reason}`
 }
 
+/** Left out if no command logs in there. */
+const BY_HAND = '; else try it by hand: $LOGIN true'
+
 /** The next step, and why a host cannot be used. It is empty if the reason names it. `$LOGIN` logs in there, `$TARGET` is its last words. */
 const HOST_REMEDIES: Readonly<Record<string, RegExp>> = {
   'scancel, a time limit or the failure of a node does that: see sacct': /Slurm has ended it/,
@@ -272,8 +275,7 @@ const HOST_REMEDIES: Readonly<Record<string, RegExp>> = {
   'install Node there at the same path as here': /has Node \S+, zmpi needs|node not found/,
   'create it there, or name one that every host has: --wdir DIR': /--wdir .*: not a directory/,
   'copy it to the same path there, or run it from a directory that all hosts share': /program .* not found/,
-  'if the login there takes long, allow more seconds: ZMPI_START_TIMEOUT=120; else try it by hand: $LOGIN true':
-    /has not answered within/,
+  [`if the login there takes long, allow more seconds: ZMPI_START_TIMEOUT=120${BY_HAND}`]: /has not answered within/,
   'name a network that every host has, such as --interface 10.0.0.0/8': /no --interface/,
   'choose the network of the hosts by --interface, or run zmpirun on a machine that they reach, such as the login node':
     /zmpirun does not answer|lost zmpirun at/,
@@ -289,7 +291,9 @@ function afterHost(failure: Partial<HostFailure> = {}): string {
   if (otherWay !== undefined && NO_LOGIN.test(text)) return otherWay
   for (const [remedy, sign] of Object.entries(HOST_REMEDIES))
     if (sign.test(text))
-      return remedy.replace('$LOGIN', () => login.join(' ')).replace('$TARGET', () => login.slice(1).join(' '))
+      return (login.length === 0 ? remedy.replace(BY_HAND, '') : remedy)
+        .replace('$LOGIN', () => login.join(' '))
+        .replace('$TARGET', () => login.slice(1).join(' '))
   if (isLost === true) return `see whether ${host} is up and its network works`
   if (reason.includes('it has been silent'))
     return 'if its files are slow, allow more seconds: ZMPI_START_TIMEOUT=120; else see whether its network works'

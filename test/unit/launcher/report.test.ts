@@ -90,6 +90,12 @@ describe('failureBlock', () => {
       expect(block).to.equal(`zmpirun: host h2 could not be used: ${reason}\n${step}`)
     })
 
+  it('names no command to try if none logs in at a slow host', () => {
+    const failure = { host: 'h2', isLost: false, reason: 'has not answered within 30 s', words: [], login: [] }
+    const block = failureBlock({ ...WITHOUT, rank: undefined, failure: { kind: 'hosts', failures: [failure] } })
+    expect(block).to.match(/ZMPI_START_TIMEOUT=120\n$/)
+  })
+
   for (const [code, signal, line, next] of [
     [13, undefined, '', 'awaits a promise that nothing will settle'],
     [1, undefined, 'SyntaxError: Cannot use import statement outside a module', '"type": "module"'],
