@@ -1,6 +1,7 @@
 /** The peers of a rank, as far as the launcher knows them: their addresses, and how they have ended. */
 import type { Endpoint } from '../p2p/endpoint.ts'
 import type { AgentMessage, RankMessage } from '../protocol/control.ts'
+import { Countdown } from '../wait-limits.ts'
 
 interface Inquiry {
   readonly resolve: (address: string) => void
@@ -113,10 +114,10 @@ export class PendingDepartures {
     if (this.#cut.delete(rank)) this.#open--
     const endpoint = this.#options.endpoint()
     if (endpoint === undefined) return
-    const deadline = performance.now() + PATIENCE
+    const limit = new Countdown(PATIENCE)
     const conclude = (): void => {
       const missing = (sent ?? 0) - endpoint.peers.get(rank).messagesReceived
-      if (how !== 'failed' && missing > 0 && performance.now() < deadline) {
+      if (how !== 'failed' && missing > 0 && !limit.isOver()) {
         setTimeout(conclude, PAUSE).unref()
         return
       }

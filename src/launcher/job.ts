@@ -8,13 +8,13 @@ import type { EndingSignal } from '../protocol/saving.ts'
 import type { Batch } from '../insight/record.ts'
 import type { Logger } from '../logger.ts'
 import { Keeper } from '../tasks/keeper.ts'
+import { setWaitLimit, within } from '../wait-limits.ts'
 import { mayBeCrash } from './advice.ts'
 import type { Agent, AgentEvents, HostFailure, ProcessEnd, RankStart, RankStreams } from './agent.ts'
 import { RankRecord, exitStatus, settle, type FailureCause, type RankResult } from './ending.ts'
 import { JobRuns, Looks } from './looks.ts'
 import type { LaunchOptions } from './options.ts'
 import type { BrokenOutput, Output } from './output.ts'
-import { within } from './processes.ts'
 import { describeDeath, describeEnd, jobError, nameRank } from './report.ts'
 import { leftoversWarning, unawaitedWarnings, type Speaker } from './report.ts'
 import { StdinForwarder } from './stdin.ts'
@@ -229,7 +229,7 @@ export class Job {
   #signal(signal: NodeJS.Signals): void {
     this.#request.log.debug({ signal }, 'signal to all ranks')
     this.#agent.signal(signal)
-    if (signal === 'SIGKILL') this.#lastWait ??= setTimeout(() => this.#abandon(), TIME_TO_DIE)
+    if (signal === 'SIGKILL') this.#lastWait ??= setWaitLimit(() => this.#abandon(), TIME_TO_DIE)
   }
 
   /** Names the ranks that SIGKILL has not ended, and lets the job end without them. */
@@ -259,8 +259,7 @@ export class Job {
       this.#onEnd(rank, { code: undefined, signal: 'SIGKILL' })
       void this.#onGone(rank)
     }
-    // After `setImmediate`, an end that has come meanwhile is known.
-    this.#timers.push(setTimeout(() => setImmediate(giveUp), TIME_TO_DIE).unref())
+    this.#timers.push(setWaitLimit(giveUp, TIME_TO_DIE).unref())
   }
 
   #post(rank: number, message: AgentMessage): void {
@@ -364,8 +363,7 @@ export class Job {
       const where = host === this.#record(rank).host ? '' : ` on ${host}`
       this.#failure.declare({ kind: 'broken', rank, reason: `connection to rank ${peer}${where}: ${reason}` })
     }
-    // After `setImmediate`, messages that have arrived meanwhile are read.
-    this.#timers.push(setTimeout(() => setImmediate(decide), patience))
+    this.#timers.push(setWaitLimit(decide, patience))
   }
 
   /** A started pool goes on without a lost host. Any other job ends. */
@@ -383,7 +381,7 @@ export class Job {
     record.stopped = undefined
     if (!isStopped) return
     const { stoppedAfter = 10_000 } = this.#request
-    record.stopped = setTimeout(() => {
+    record.stopped = setWaitLimit(() => {
       const command = killCommand(record, 'CONT')
       const time = `${stoppedAfter / 1000} s`
       this.#say(
@@ -397,8 +395,7 @@ export class Job {
     // The output of a rank and its messages arrive in any order.
     if (!record.isRunning || (record.exiting !== undefined && !hasThrown)) return
     clearTimeout(record.exiting)
-    // After `setImmediate`, an end that has come meanwhile is known.
-    record.exiting = setTimeout(() => setImmediate(() => this.#onSlowExit(record, hasThrown)), TIME_TO_EXIT).unref()
+    record.exiting = setWaitLimit(() => this.#onSlowExit(record, hasThrown), TIME_TO_EXIT).unref()
   }
 
   /**

@@ -15,11 +15,12 @@ import type { Enclosure, OnProgress } from '../protocol/enclosure.ts'
 import { writeEnvironment, type RankEnvironment } from '../protocol/environment.ts'
 import { acceptRanks, controlPathOf, isWindows, signalWindows } from '../protocol/windows.ts'
 import { loadNative } from '../transport/native.ts'
+import { setWaitLimit, within } from '../wait-limits.ts'
 import type { Agent, AgentEvents, RankStart } from './agent.ts'
 import { StateLock } from './claims.ts'
 import { readGroupLimits } from './machine.ts'
 import type { Child, Exit } from './posix-spawn.ts'
-import { isGroupAlive, readText, sendSignal, processStatusOf, within } from './processes.ts'
+import { isGroupAlive, readText, sendSignal, processStatusOf } from './processes.ts'
 import type { Reaper } from './reaper.ts'
 import { hostOf, portOf } from './remote/addresses.ts'
 import { CONTROL_FD, runsPreload, spawnRank } from './spawn.ts'
@@ -180,8 +181,7 @@ export class LocalAgent implements Agent {
       socket.destroy()
     }
     const patience = Math.max(LEAST, LEASES * (network.lease ?? 0) * 1000)
-    // After `setImmediate`, an answer that has arrived meanwhile is read.
-    const timer = setTimeout(() => setImmediate(conclude), patience).unref()
+    const timer = setWaitLimit(conclude, patience).unref()
     // If the connection is refused, the rank itself reports that.
     socket.on('error', () => {}).once('connect', () => socket.destroy())
     socket.once('close', () => clearTimeout(timer))

@@ -12,9 +12,9 @@ import { readOr, tryWrite, withErrorName } from '../errors.ts'
 import type { StreamName } from '../protocol/agents.ts'
 import { LAST_WORDS_MARKER } from '../protocol/environment.ts'
 import { makeDirectory } from '../directories.ts'
+import { within } from '../wait-limits.ts'
 import { UsageError } from './option-table.ts'
 import type { LaunchOptions } from './options.ts'
-import { within } from './processes.ts'
 
 export interface OutputTargets {
   readonly stdout: Writable

@@ -85,17 +85,3 @@ export function isGroupAlive(group: number): boolean {
   const isMember = (status: ProcessStatus): boolean => status.isAlive && status.group === String(group)
   return pids.length === 0 || pids.some((pid) => isMember(processStatusOf(pid)))
 }
-
-/** Resolves as `event` does, or with undefined after so many milliseconds, when data that had arrived by then was read. */
-export async function within<T>(milliseconds: number, event: Promise<T>): Promise<T | undefined> {
-  let timer: NodeJS.Timeout | undefined
-  const over = new Promise<undefined>((resolve) => {
-    // If this process was suspended meanwhile, its timers run before it reads its pipes.
-    timer = setTimeout(() => setImmediate(resolve, undefined), milliseconds)
-  })
-  try {
-    return await Promise.race([event, over])
-  } finally {
-    clearTimeout(timer)
-  }
-}

@@ -23,10 +23,11 @@ import { UnknownHost, createRendezvous, type CoordinatorAddress, type Rendezvous
 import { schedulerOf } from './hosts.ts'
 import { ControlChannel } from './local-agent.ts'
 import { readDefaults, secondsOf } from './options.ts'
-import { hostIdentity, sendSignal, within } from './processes.ts'
+import { hostIdentity, sendSignal } from './processes.ts'
 import { addressOn, hostOf, localAddressTowards } from './remote/addresses.ts'
 import { LauncherConnection } from './remote/connection.ts'
 import { PROTOCOL, type Order, type Registrant } from '../protocol/agents.ts'
+import { setWaitLimit, within } from '../wait-limits.ts'
 
 const RANK_FD = 3
 /** Milliseconds in which the rank may end by itself before it gets a signal. */
@@ -151,7 +152,7 @@ class AdoptedRank {
   #leave(code: number | undefined): void {
     // One that ends well waits for the others to come. Else they should learn of it.
     if (this.#coordinator === undefined && code !== 0)
-      setTimeout(() => {
+      setWaitLimit(() => {
         if (this.#coordinator === undefined) process.exit(1)
       }, LAST_CHANCE)
     if (this.isLeaving) return
@@ -228,13 +229,14 @@ async function serve(engine: Engine): Promise<void> {
 
 /** Tells the user for whom the job waits, until the function that it returns is called. Rank 1 speaks for all that wait for rank 0. */
 function giveNotice({ rank: own }: RankPlace, patience: number): () => void {
-  const begun = performance.now()
+  let waited = 0
   let timer: NodeJS.Timeout | undefined
   const wait = (delay: number): void => {
-    timer = setTimeout(() => {
+    timer = setWaitLimit(() => {
+      waited += delay
       const first = obstacle instanceof UnknownHost ? `rank 0: ${obstacle.message}` : 'rank 0'
       const others = own === 0 ? coordinator?.missing : first
-      const time = `${Math.round((performance.now() - begun) / 1000)} s`
+      const time = `${waited / 1000} s`
       const limit = `the limit is ${patience} s (ZMPI_START_TIMEOUT)`
       if (others !== undefined)
         process.stderr.write(`zmpi: rank ${own} on ${hostname()} has waited ${time} for ${others}; ${limit}\n`)
@@ -261,33 +263,34 @@ async function approach(
   lease: number,
   log: Logger,
 ): Promise<Member> {
-  const deadline = performance.now() + patience * 1000
+  let limit: NodeJS.Timeout | undefined
+  const over = new Promise<undefined>((resolve) => (limit = setWaitLimit(() => resolve(undefined), patience * 1000)))
   for (let delay = FIRST_PAUSE; ; delay = Math.min(2 * delay, LONGEST_PAUSE)) {
     try {
-      const found = await within(Math.max(0, deadline - performance.now()), rendezvous.find())
+      const found = await Promise.race([rendezvous.find(), over])
       if (found === undefined) throw new Error('not all ranks have come')
       obstacle = undefined
       log.debug({ endpoints: found.endpoints }, 'looking for rank 0')
-      const limit = Math.min(ATTEMPT, Math.max(0, deadline - performance.now()))
-      return await tryEndpoints(found, limit, lease, place, rendezvous.token)
+      const member = await tryEndpoints(found, over, lease, place, rendezvous.token)
+      clearTimeout(limit)
+      return member
     } catch (error) {
       if (error instanceof CoordinatorRefusal) throw error
       obstacle = error
     }
     const reason = obstacle instanceof Error ? obstacle.message : String(obstacle)
     log.debug({ reason }, 'not found yet')
-    if (performance.now() + delay > deadline) {
+    if (await Promise.race([pause(delay).then(() => false), over.then(() => true)])) {
       const causes = obstacle instanceof UnknownHost ? '' : `; ${CAUSES}`
       throw new Error(`rank 0, where the ranks meet, was not reached within ${patience} s: ${reason}${causes}`)
     }
-    await pause(delay)
   }
 }
 
-/** Tries all endpoints at once. Resolves with the first that answers. */
+/** Tries all endpoints at once. Resolves with the first that answers before the time for the start is `over`. */
 async function tryEndpoints(
   { endpoints, key }: CoordinatorAddress,
-  limit: number,
+  over: Promise<undefined>,
   lease: number,
   place: RankPlace,
   token: string | undefined,
@@ -317,7 +320,7 @@ async function tryEndpoints(
     return { connection, welcome: message }
   })
   try {
-    const member = await within(limit, Promise.any(attempts))
+    const member = await within(ATTEMPT, Promise.race([Promise.any(attempts), over]))
     chosen = member?.connection
     if (member !== undefined) return member
   } catch (error) {

@@ -6,6 +6,7 @@
  * So no rank waits for one that has given up. All this costs nothing while the ranks agree.
  */
 import { MpiError } from '../errors.ts'
+import { setWaitLimit } from '../wait-limits.ts'
 import { FLAG_NOTICE, type Header } from '../wire/header.ts'
 import { textOf, type Body } from '../wire/body.ts'
 import type { Arrival } from './arrival.ts'
@@ -162,7 +163,7 @@ export class Disagreement {
       asked.settle.push(settle)
       return
     }
-    const timer = setTimeout(() => this.#conclude(context, call, source, 'another collective'), PATIENCE)
+    const timer = setWaitLimit(() => this.#conclude(context, call, source, 'another collective'), PATIENCE)
     this.#questions.set(key, { settle: [settle], timer })
     this.#say(source, context, call, 0, this.#describe(context, call))
   }

@@ -2,6 +2,7 @@
 import { MpiError } from '../errors.ts'
 import { describeThrown, reviveThrown, reviveUncaught, type Thrown } from '../tasks/thrown.ts'
 import { packItem, unpackItem, type Item } from '../tasks/values.ts'
+import { setWaitLimit } from '../wait-limits.ts'
 import { placeOfRun, textOf, type FunctionText } from './text.ts'
 
 export type RankRequest =
@@ -161,7 +162,7 @@ export class SessionCalls {
   #done(number: number, outcome: Outcome): void {
     const call = this.#current as SessionCall
     call.outcomes.set(number, outcome)
-    if ('thrown' in outcome) this.#timer ??= setTimeout(() => this.#giveUp(call), PATIENCE)
+    if ('thrown' in outcome) this.#timer ??= setWaitLimit(() => this.#giveUp(call), PATIENCE)
     const isOver = call.outcomes.size === this.#size
     if (isOver || this.#timer !== undefined) this.#tell()
     if (!isOver) return

@@ -101,6 +101,8 @@ export function createRemotes(
 
 /** Milliseconds. The program gets a warning if copies of arguments take so long in one turn of the event loop. */
 const BLOCKING_TIME = 2000
+/** At most so many milliseconds of one copy count, because the process may have been suspended. */
+const LONGEST_COPY = 1000
 /** Milliseconds. Quicker copies do not count, so small calls need no timer. */
 const QUICK_COPY = 0.1
 
@@ -201,7 +203,7 @@ class CallSource implements Source {
   #countCopy(time: number): void {
     if (time < QUICK_COPY) return
     if (this.#copyTime === 0) setImmediate(() => this.#warnIfBlocked())
-    this.#copyTime += time
+    this.#copyTime += Math.min(time, LONGEST_COPY)
   }
 
   #warnIfBlocked(): void {

@@ -13,6 +13,7 @@ import { watchModule } from '../node-internals.ts'
 import { ownFile, version } from '../package.ts'
 import { ranksText } from '../text.ts'
 import type { FileOffer } from '../transport/shared-memory/memory-file.ts'
+import { setWaitLimit } from '../wait-limits.ts'
 import { preloadMessagePack } from '../wire/codec.ts'
 import { CallQueue } from './call-queue.ts'
 import { Dealer } from './dealer.ts'
@@ -283,7 +284,7 @@ class RankPool {
   /** Resolves with the names of the tasks when all ranks are ready. */
   async start(): Promise<readonly string[]> {
     const begun = performance.now()
-    const timer = setTimeout(() => {
+    const timer = setWaitLimit(() => {
       const late = [...this.#ranks].filter(({ tasks }) => tasks === undefined).map(({ rank }) => rank)
       const who = late.length === 0 ? 'its hosts' : `${ranksText(late)} to load ${this.file}`
       this.say(`startPool has waited ${SLOW_START / 1000} s for ${who}, and goes on waiting`)
@@ -359,7 +360,7 @@ class RankPool {
     const time = replaced === undefined ? 0 : Math.max(LOADING, PATIENCE * this.#startTime)
     const late = (): void =>
       ranks.get(replaced ?? 0)?.reject(endOf(`rank ${replaced} has not loaded ${this.file} in ${time / 1000} s`))
-    const limit = time > 0 ? setTimeout(late, time).unref() : undefined
+    const limit = time > 0 ? setWaitLimit(late, time).unref() : undefined
     try {
       return await ready
     } catch (error) {

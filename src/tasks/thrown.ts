@@ -6,6 +6,7 @@
 import { inspect, types } from 'node:util'
 import { readOr } from '../errors.ts'
 import { findClasses } from '../node-internals.ts'
+import { within } from '../wait-limits.ts'
 import { keepsClass, KNOWN_KEYS } from '../wire/error-fields.ts'
 import { codec, encodeRecord, packItem, unpackItem, type Item } from './values.ts'
 
@@ -225,10 +226,8 @@ async function findClass([name, source]: ClassText, near: readonly unknown[]): P
     const global: unknown = Reflect.get(globalThis, name)
     if (isIt(global)) return global
     const { classes, urls } = findClasses(name, near)
-    for (const url of classes.some(isIt) ? [] : urls) {
-      const late = new Promise<object>((resolve) => setTimeout(resolve, IMPORT_TIME, {}))
-      classes.push(...Object.values(await Promise.race([import(url) as Promise<object>, late])))
-    }
+    for (const url of classes.some(isIt) ? [] : urls)
+      classes.push(...Object.values((await within(IMPORT_TIME, import(url) as Promise<object>)) ?? {}))
     return classes.find(isIt)
   } catch {
     // This Node has no inspector, or a module is broken.

@@ -10,6 +10,7 @@ import { PROCESS_LENGTHS, runOverProcesses } from './over-processes.ts'
 import { runPool } from './pools.ts'
 import { programText, type Program } from './program.ts'
 import { shrink } from './shrink.ts'
+import { runSuspended } from './suspensions.ts'
 
 const USAGE = `npm run chaos -- [options]
 
@@ -21,6 +22,7 @@ const USAGE = `npm run chaos -- [options]
                   survivors: random collective calls, while a rank dies and the others go on
                   careless: collective calls whose arrays overlap, and ranks that disagree on one
                   session: calls of a session in which a rank throws while the others communicate
+                  suspension: jobs, pools and sessions whose processes are all stopped for 35 s
   --program N     only the program of this seed, as a failure names it
   --repeats N     so many times (1)
   --show          prints the program
@@ -94,6 +96,7 @@ const SERIES = {
   survivors: { runJob: runSurvivors, success: 'jobs have ended all their collective calls' },
   careless: { runJob: runCareless, success: 'jobs have named their disagreement, and had no wrong result' },
   session: { runJob: runSession, success: 'sessions have gone on after each error' },
+  suspension: { runJob: runSuspended, success: 'rounds of 20 suspended jobs have ended well' },
 }
 
 async function runSeries(name: keyof typeof SERIES, first: number, minutes: number): Promise<boolean> {

@@ -24,8 +24,9 @@ import { LauncherConnection, SplitStreams } from './connection.ts'
 import type { RankMessage } from '../../protocol/control.ts'
 import { PROTOCOL, digestOf, hostEnvironment, sealSecret } from '../../protocol/agents.ts'
 import type { AgentStart, HostScript, Order, StreamName } from '../../protocol/agents.ts'
+import { setWaitLimit } from '../../wait-limits.ts'
 
-/** Milliseconds for the launcher's address to answer. */
+/** Milliseconds for the launcher's address to answer. The launcher itself may take longer, as while its program computes. */
 const PATIENCE = 10_000
 /** A host that shuts down sends these to all its processes: SIGTERM, and under systemd also SIGHUP to those of a login. */
 const SHUTDOWN_SIGNALS: readonly string[] = ['SIGTERM', 'SIGHUP']
@@ -83,10 +84,10 @@ async function serve(): Promise<void> {
   if (protocol !== PROTOCOL) die(`has another build of zmpi ${version}: install the same commit there`)
   const abandoned = (): never => die('the connection that started this agent has ended')
   lines?.once('close', abandoned)
-  const patience = setTimeout(
-    () => die(`zmpirun does not answer at ${endpoint}: is there a firewall, or another network (--interface)?`),
-    PATIENCE,
-  )
+  const patience = setWaitLimit(() => {
+    if (!launcher.isReached)
+      die(`zmpirun does not answer at ${endpoint}: is there a firewall, or another network (--interface)?`)
+  }, PATIENCE)
   const launcher = new LauncherConnection({
     name: ownName ?? '',
     endpoint,

@@ -126,6 +126,8 @@ export class LauncherConnection {
   #unansweredSince = 0
   /** A probe that the launcher's machine has accepted, and the launcher has not greeted yet. */
   #waitingProbe: Socket | undefined
+  /** A probe has found the launcher. */
+  isReached = false
   #isClosed = false
 
   constructor(options: LauncherConnectionOptions) {
@@ -183,13 +185,17 @@ export class LauncherConnection {
     if (this.#waitingProbe?.destroyed === false) return this.#lease?.heard()
     const socket = connect({ host, port: portOf(endpoint), timeout: seconds * 1000 }).unref()
     socket.on('error', () => {}).on('timeout', () => socket.destroy())
-    socket.once('data', () => {
+    const reached = (): void => {
+      this.isReached = true
       this.#lease?.heard()
+    }
+    socket.once('data', () => {
+      reached()
       socket.destroy()
     })
     if (mayBeStopped !== true) return
     socket.once('connect', () => {
-      this.#lease?.heard()
+      reached()
       this.#waitingProbe?.destroy()
       // TCP notices if the machine is lost meanwhile.
       this.#waitingProbe = socket.setTimeout(0).setKeepAlive(true, KEEPALIVE_DELAY)

@@ -12,11 +12,11 @@ import { createKeys, prepareSockets } from '../../transport/zeromq/sockets.ts'
 import { version } from '../../package.ts'
 import type { Agent, AgentEvents, HostFailure, RankStart } from '../agent.ts'
 import type { Host } from '../mapping.ts'
-import { within } from '../processes.ts'
 import { isJobDirectory, type Reaper } from '../reaper.ts'
 import { quoteForShell } from '../../text.ts'
 import { AGENT_SCRIPT, outputOf } from '../spawn.ts'
 import { PROTOCOL, decode, sealSecret, type AgentStart, type HostScript, type Report } from '../../protocol/agents.ts'
+import { setWaitLimit } from '../../wait-limits.ts'
 import { addressOn, anyPort, localAddressTowards } from './addresses.ts'
 import { AgentConnections, type Listener } from './connection.ts'
 import { RemoteHost } from './remote-host.ts'
@@ -193,6 +193,7 @@ export class Fleet implements Agent {
     const greetings = hosts.map(async (host) => this.#hosts.get(nameOf(host))?.greeted)
     const connected = Promise.all(greetings).then(() => 'connected' as const)
     let removeInput: (() => void) | undefined
+    let limit: NodeJS.Timeout | undefined
     try {
       // They are on one network.
       const listener = await this.#listen(await this.#addressTowards(hosts[0] as Host))
@@ -200,21 +201,20 @@ export class Fleet implements Agent {
       const command = await starter.command(hosts, inputFile)
       const input: AgentStart = { protocol: PROTOCOL, version, ...listener, keys: this.#keys, lease, mayBeStopped }
       if (inputFile !== undefined) removeInput = writeInputFile(inputFile, JSON.stringify(input))
-      const deadline = performance.now() + startLimit * 1000
+      const over = new Promise<'over'>((resolve) => (limit = setWaitLimit(() => resolve('over'), startLimit * 1000)))
       for (let attempt = 1; this.#state === 'starting'; attempt++) {
         log.info({ command, ...listener }, 'starting agents')
         const start = new Start(command, starter.environment, JSON.stringify(input), reaper)
         this.#starts.push(start)
-        const end = await within(deadline - performance.now(), Promise.race([connected, start.ended]))
+        const end = await Promise.race([connected, start.ended, over])
         if (end === 'connected') break
-        if (end === undefined) {
+        if (end === 'over') {
           const silent = hosts.filter((host) => this.#hosts.get(nameOf(host))?.isConnected !== true)
           return [{ hosts: silent, reason: `has not answered within ${startLimit} s`, words: start.lines.slice(-LAST) }]
         }
         const delay = FIRST_PAUSE * 2 ** attempt * (0.5 + ownRandom())
-        const isLast = attempt === ATTEMPTS || performance.now() + delay > deadline
-        if (isLast || starter.isPassing?.(end, start.lines) !== true) return explainEnd(start.lines, end, hosts)
-        await pause(delay)
+        const isLast = attempt === ATTEMPTS || starter.isPassing?.(end, start.lines) !== true
+        if (isLast || (await Promise.race([pause(delay), over])) === 'over') return explainEnd(start.lines, end, hosts)
       }
       return []
     } catch (error) {
@@ -222,6 +222,7 @@ export class Fleet implements Agent {
       const reason = code === 'ENOTFOUND' || code === 'EAI_AGAIN' ? 'its name is not known here' : message
       return [{ hosts, reason, words: [] }]
     } finally {
+      clearTimeout(limit)
       removeInput?.()
     }
   }

@@ -5,8 +5,8 @@
 import type { AgentMessage, Entry } from '../../protocol/control.ts'
 import { Lease, type HostScript, type Order, type Received, type Report } from '../../protocol/agents.ts'
 import type { AgentEvents, RankStart } from '../agent.ts'
-import { within } from '../processes.ts'
 import { quoteForShell } from '../../text.ts'
+import { within } from '../../wait-limits.ts'
 import { SplitStreams } from './connection.ts'
 
 /** Milliseconds for an agent to end after its goodbye. */

@@ -12,10 +12,11 @@ import { schedulerOf } from '../hosts.ts'
 import { splitWords } from '../options.ts'
 import type { Host } from '../mapping.ts'
 import type { Plan } from '../plan.ts'
-import { sendSignal, within } from '../processes.ts'
+import { sendSignal } from '../processes.ts'
 import type { Reaper } from '../reaper.ts'
 import { describeEnd } from '../report.ts'
 import { quoteForShell } from '../../text.ts'
+import { within } from '../../wait-limits.ts'
 import { AGENT_SCRIPT, outputOf, spawnStarter } from '../spawn.ts'
 
 export interface Starter {

@@ -8,6 +8,7 @@
  *
  * A rank polls its lines together with shared memory, see `Waiting`.
  */
+import { Countdown } from '../../wait-limits.ts'
 import { bodyOf, type Body } from '../../wire/body.ts'
 import { Header, Kind, bodyBytes } from '../../wire/header.ts'
 import type { DescriptorWatch, Native } from '../native.ts'
@@ -244,9 +245,9 @@ export class Lines implements Transport {
     this.#carrier.flush?.(isRead)
     for (const { fd } of lines) this.#greetings?.sockets.end(fd)
     const word = new Int32Array(new SharedArrayBuffer(4))
-    const deadline = performance.now() + FLUSH_PATIENCE
+    const limit = new Countdown(FLUSH_PATIENCE)
     // Reads on, because a peer that does the same waits until its packets are taken.
-    while (lines.some((line) => this.#isUnconfirmed(line)) && performance.now() < deadline)
+    while (lines.some((line) => this.#isUnconfirmed(line)) && !limit.isOver())
       if (!this.#poll()) Atomics.wait(word, 0, 0, PAUSE)
   }
 
@@ -262,9 +263,9 @@ export class Lines implements Transport {
     this.listen(false)
     this.#isClosed = true
     const lines = this.#lines()
-    const deadline = performance.now() + CLOSE_PATIENCE
+    const limit = new Countdown(CLOSE_PATIENCE)
     for (const { output } of lines) output.push()
-    while (lines.some((line) => this.#isUnconfirmed(line)) && performance.now() < deadline) {
+    while (lines.some((line) => this.#isUnconfirmed(line)) && !limit.isOver()) {
       for (const { output } of lines) output.flush()
       await new Promise((resolve) => setTimeout(resolve, PAUSE))
     }

@@ -8,6 +8,7 @@
 import * as fs from 'node:fs'
 import { availableParallelism } from 'node:os'
 import type { VectorMemory } from '../../vector-memory.ts'
+import { Countdown } from '../../wait-limits.ts'
 import type { Header } from '../../wire/header.ts'
 import { loadNative, type Native } from '../native.ts'
 import type { FastPath, PacketLimits, Transport } from '../transport.ts'
@@ -175,9 +176,8 @@ export class SharedMemory implements Transport {
     const waits = (neighbour: LocalPeer | undefined, mayAppear: boolean): boolean =>
       neighbour !== undefined && (neighbour.queued > 0 || isRead(neighbour.rank)) && neighbour.isAlive(mayAppear)
     // A rank that has not appeared may have ended without a message.
-    const deadline = performance.now() + FLUSH_ABSENT
-    const isOver = (): boolean =>
-      !this.#peers.members.some((neighbour) => waits(neighbour, performance.now() < deadline))
+    const limit = new Countdown(FLUSH_ABSENT)
+    const isOver = (): boolean => !this.#peers.members.some((neighbour) => waits(neighbour, !limit.isOver()))
     while (!isOver()) if (!this.#poll(1)) Atomics.wait(word, 0, 0, FLUSH_PAUSE)
   }
 

@@ -36,6 +36,7 @@ function loadZeromq(): typeof Zeromq {
 
 /** For so many milliseconds at most, a closed socket and the end of the process wait for queued messages to leave. */
 const LINGER = 1000
+/** Milliseconds after which a listening socket drops a connection that has not proved its membership. */
 const HANDSHAKE_TIMEOUT = 10_000
 /** A host is lost after so many seconds of silence, unless the user sets another time. */
 const DEFAULT_LEASE = 5
@@ -224,7 +225,9 @@ export class Outlet extends Dealer {
     prepare?: (own: Zeromq.Dealer) => void,
   ) {
     checkDescriptors(FOR_CONNECTION, 'for a connection')
-    super({ ...commonOptions(largestFrame, lease), ...clientOptions(keys), routingId: name, reconnectInterval: -1 })
+    // The handshake has no limit, because the peer may be stopped. Its machine accepts the connection meanwhile.
+    const once = { reconnectInterval: -1, handshakeInterval: 0 }
+    super({ ...commonOptions(largestFrame, lease), ...clientOptions(keys), ...once, routingId: name })
     if (capability.draft === true) this.setInt32Option(RECONNECT_STOP, STOP_WHEN_REFUSED)
     if (address.includes('[')) this.ipv6 = true
     prepare?.(this)
@@ -286,7 +289,6 @@ function commonOptions(largestFrame: number | undefined, lease: number | undefin
     sendHighWaterMark: 0,
     receiveHighWaterMark: 0,
     ...(largestFrame === undefined ? {} : { maxMessageSize: largestFrame }),
-    handshakeInterval: HANDSHAKE_TIMEOUT,
     ...keepalive(lease),
   }
 }
@@ -305,7 +307,7 @@ function clientOptions(keys: Pick<Keys, 'publicKey'> | 'none' = 'none') {
 /** Accepts connections of this user, and reports when one has ended. */
 class NotifyingRouter extends Router {
   constructor(options: Zeromq.SocketOptions<Zeromq.Router>) {
-    super({ ...options, backlog: 4096 })
+    super({ ...options, backlog: 4096, handshakeInterval: HANDSHAKE_TIMEOUT })
     if (capability.draft === true) this.setInt32Option(ROUTER_NOTIFY, NOTIFY_DISCONNECT)
     // Only processes of this user may connect, whatever the mode of the socket's file.
     if (process.platform === 'linux') this.setUint32Option(IPC_FILTER_UID, process.getuid?.() ?? 0)

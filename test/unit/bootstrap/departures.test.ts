@@ -68,6 +68,18 @@ describe('PendingDepartures', () => {
     expect(departed).to.deep.equal(['1 exited: exited with code 0; 2 of its messages were lost'])
   })
 
+  it('does not take a message for lost that has waited unread while this rank computed @more', async () => {
+    const told = event()
+    departures.farewell({ type: 'gone', rank: 1, how: 'exited', detail: 'exited with code 0', sent: 1 })
+    // Node runs overdue timers in their order, and reads only after them.
+    setTimeout(() => (received = 1), 500)
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1100)
+    const alive = setInterval(() => {}, 1000)
+    await told
+    clearInterval(alive)
+    expect(departed).to.deep.equal(['1 exited: exited with code 0'])
+  })
+
   it('does not wait for the messages of a rank that has failed', () => {
     departures.farewell({ type: 'gone', rank: 1, how: 'failed', detail: 'was killed by SIGKILL', sent: 2 })
     expect(departed).to.deep.equal(['1 failed: was killed by SIGKILL'])

@@ -5,8 +5,9 @@ import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { setTimeout as pause } from 'node:timers/promises'
 import { expect } from 'chai'
-import { processStatusOf, sendSignal, within } from '../../../src/launcher/processes.ts'
+import { processStatusOf, sendSignal } from '../../../src/launcher/processes.ts'
 import { createJobDirectory, Reaper } from '../../../src/launcher/reaper.ts'
+import { within } from '../../../src/wait-limits.ts'
 
 /** A shell that starts itself again and again. Each time, its environment is empty for a moment. */
 const RESTLESS = 'exec /bin/sh -c "$0" "$0"'

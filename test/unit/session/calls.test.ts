@@ -136,6 +136,21 @@ describe('the calls of a session', () => {
     expect(await next).to.deep.equal([0, 1, 2])
   })
 
+  it('go on if the ranks have ended a failed call while the program computed @more', async () => {
+    const failed = outcomeOf(run('fails'))
+    const next = outcomeOf(run('next'))
+    ranks[0]?.throws(new RangeError('mine'))
+    // Node runs overdue timers in their order, and reads only after them.
+    const read = new Promise((resolve) => setTimeout(resolve, 1050))
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1100)
+    await read
+    for (const rank of ranks.slice(1)) rank.done()
+    expect(await failed).to.include({ message: 'mine' })
+    expect(ranks.map(({ value }) => value)).to.deep.equal(['next', 'next', 'next'])
+    for (const rank of ranks) rank.done()
+    expect(await next).to.deep.equal([0, 1, 2])
+  })
+
   it('all reject when the session is over, and name the line of the program', async () => {
     const errors = [outcomeOf(run(1)), outcomeOf(run(2))]
     calls.fail(new RangeError('over'))

@@ -358,6 +358,12 @@ describe('the dealer of a pool, with workers that take calls from a queue', () =
       expect(warnings).to.have.length(1)
     })
 
+    it('does not warn a program that was suspended during one copy', async () => {
+      const { task } = tasksOf(dealer)
+      await callAtOnce(1, () => task(Object.defineProperty({}, 'n', { enumerable: true, get: () => (time += 60_000) })))
+      expect(warnings).to.deep.equal([])
+    })
+
     it('does not warn a program that has asked for the copies', async () => {
       const [{ task }, { other }] = [tasksOf(dealer), tasksOf(dealer, { copyArguments: true })]
       await callAtOnce(5, () => task.run([slow], { copyArguments: true }))
