@@ -1,4 +1,11 @@
-/** Suspends jobs at random moments for longer than zmpi's own limits, as a scheduler does. They must end as if nothing had happened. */
+/**
+ * Suspends jobs at random moments for longer than zmpi's own limits, as a scheduler does. They must end as if nothing had happened.
+ *
+ * One failure is known, and rare: a port drops a connection that is suspended during its handshake (docs/clusters.md).
+ */
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { sendSignal } from '../../src/launcher/processes.ts'
@@ -46,15 +53,20 @@ async function suspend(run: Run): Promise<string | undefined> {
 /** Returns what went wrong, or undefined. */
 export async function runSuspended(seed: number): Promise<string | undefined> {
   const random = new Random(seed)
+  const cwd = mkdtempSync(join(tmpdir(), 'zmpi-suspended-'))
+  // The program of the session reads it.
+  writeFileSync(join(cwd, 'lines.txt'), 'one line\n')
   const problems: Promise<string | undefined>[] = []
   for (let job = 0; job < JOBS; job++) {
     const [words, moment] = [random.pick(KINDS), random.below(BEGINNING)]
-    const run = new Run(words, { timeout: SUSPENSION + 100_000 })
+    const run = new Run(words, { cwd, timeout: SUSPENSION + 100_000 })
     await pause(moment)
     const problem = suspend(run).catch(String)
     problems.push(problem.then((text) => text && `zmpirun ${words.join(' ')}, suspended after ${moment} ms: ${text}`))
     // The jobs go on at the same distances, so they do not compete for the processors.
     await pause(BEGINNING - moment)
   }
-  return (await Promise.all(problems)).find((problem) => problem !== undefined)
+  const found = await Promise.all(problems)
+  rmSync(cwd, { recursive: true })
+  return found.find((problem) => problem !== undefined)
 }
