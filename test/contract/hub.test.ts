@@ -1,6 +1,11 @@
 /** The star of launcher and agents: who is let in, and what they may send. */
 import { expect } from 'chai'
-import { createKeys, Hub, Spoke } from '../../src/transport/zeromq/sockets.ts'
+import { once } from 'node:events'
+import { mkdtempSync, rmSync } from 'node:fs'
+import { connect } from 'node:net'
+import { tmpdir } from 'node:os'
+import { join as joinPath } from 'node:path'
+import { createKeys, Hub, ReceivingSocket, Spoke } from '../../src/transport/zeromq/sockets.ts'
 import type { Protection } from '../../src/transport/zeromq/keys.ts'
 
 const LARGEST = 100_000
@@ -90,5 +95,23 @@ describe('the hub of launcher and agents', () => {
     expect(await heard()).to.deep.equal(['member', 'still first'])
     hub.send('member', [Buffer.from('to the first')])
     expect((await first.spoke.receive()).map(String)).to.deep.equal(['to the first'])
+  })
+
+  it('drops a silent connection at its port, while the Unix socket of a rank waits for a suspended peer @more', async () => {
+    const directory = mkdtempSync(joinPath(tmpdir(), 'zt-'))
+    const path = joinPath(directory, '0')
+    const rank = new ReceivingSocket(LARGEST)
+    rank.bindNow(`ipc://${path}`)
+    const near = connect(path)
+    try {
+      await once(near, 'data')
+      // With the same limit, the earlier connection would be dropped first.
+      await once(connect(Number(/\d+$/.exec(address)?.[0]), '127.0.0.1').resume(), 'close')
+      expect(near.readableEnded).to.equal(false)
+    } finally {
+      near.destroy()
+      rank.close()
+      rmSync(directory, { recursive: true })
+    }
   })
 })

@@ -36,7 +36,7 @@ function loadZeromq(): typeof Zeromq {
 
 /** For so many milliseconds at most, a closed socket and the end of the process wait for queued messages to leave. */
 const LINGER = 1000
-/** Milliseconds after which a listening socket drops a connection that has not proved its membership. */
+/** Milliseconds after which a port drops a connection that has not ended its handshake. ZeroMQ also counts the time of a suspension. */
 const HANDSHAKE_TIMEOUT = 10_000
 /** A host is lost after so many seconds of silence, unless the user sets another time. */
 const DEFAULT_LEASE = 5
@@ -152,6 +152,8 @@ export class ReceivingSocket extends Hub {
 
   /** As `bind`, without a turn of the event loop. */
   bindNow(address: string): string {
+    // No stranger reaches a Unix socket, and a peer may be suspended during its handshake.
+    if (address.startsWith('ipc:')) this.router.handshakeInterval = 0
     const bound = this.router.listen(address)
     this.router.bindSync(this.#wakeAddress)
     return bound
