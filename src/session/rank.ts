@@ -109,7 +109,7 @@ function askForCall(file: Item['file']): Promise<NextCall> {
 }
 
 preloadMessagePack()
-onUncaught(rank, (reply) => session.tell({ type: 'uncaught', reply } satisfies RankRequest))
+const forgetUncaught = onUncaught(rank, (reply) => session.tell({ type: 'uncaught', reply } satisfies RankRequest))
 // A function may have left operations that nobody awaits.
 process.on('unhandledRejection', (error) => {
   if (!isFreed(error)) throw error
@@ -129,6 +129,7 @@ for (let asked = askForCall(file); ;) {
   const body = unpackItem(next) as CallBody
   world = worldOf(next.context)
   begun = next.call
+  forgetUncaught()
   const timer = watchFunction(begun, body.work)
   const reply = { ...(await outcomeOf(body)), file }
   clearTimeout(timer)

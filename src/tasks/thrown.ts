@@ -78,17 +78,26 @@ export function describeThrown(thrown: unknown, rank: number, place: string): Th
   return { value, details, rank, place }
 }
 
-/** If an error that nobody has caught ends this process, `tell` gets it in the last moment. `reviveUncaught` reads the item. */
-export function onUncaught(rank: number, tell: (item: Item) => void): void {
+/** Milliseconds in which a listener of the program may report an uncaught error and then exit. Sentry takes up to 2 s, winston 3 s. */
+const TIME_TO_REPORT = 5000
+
+/**
+ * If an error that nobody has caught ends this process, `tell` gets it in the last moment. `reviveUncaught` reads the item. Call the
+ * returned function when new work begins: a listener of the program has handled the errors before that.
+ */
+export function onUncaught(rank: number, tell: (item: Item) => void): () => void {
   let latest: { readonly error: unknown } | undefined
+  let timer: NodeJS.Timeout | undefined
+  const forget = (): void => (latest = undefined)
   process.on('uncaughtExceptionMonitor', (error) => {
     latest = { error }
-    // A listener of the program may handle it. Then the process goes on.
-    setImmediate(() => (latest = undefined))
+    clearTimeout(timer)
+    timer = setTimeout(forget, TIME_TO_REPORT).unref()
   })
   process.prependListener('exit', () => {
     if (latest !== undefined) tell(packItem(describeThrown(latest.error, rank, `rank ${rank}`)))
   })
+  return forget
 }
 
 /** Resolves with the facts for the error that tells of the rank's end. There are none if this process has no memory for them. */

@@ -43,7 +43,7 @@ delete process.env['ZMPI_REPLACES']
 allowFailure()
 preloadMessagePack()
 const tellCause = (reply: Item): void => session.tell({ kind: 'uncaught', reply } satisfies PoolRequest)
-onUncaught(rank, tellCause)
+const forgetUncaught = onUncaught(rank, tellCause)
 
 const native = loadNative()
 /** Milliseconds for which this rank polls for its next call, if calls follow each other closely. */
@@ -209,6 +209,7 @@ function run(
   isQueued: boolean,
 ): Promise<void> {
   needed.set(id, true)
+  forgetUncaught()
   return perform(tasks, { task: names[task] ?? '', isCall, items, longestRest }, clientAt(id, isQueued))
 }
 

@@ -170,6 +170,22 @@ describe('a session', function () {
       .and.include({ message: 'forgotten', rank: 1 })
   })
 
+  it('gives that cause also if a listener exits later, but not an error that an earlier call has handled @more', async () => {
+    const causeAfter = async (exits: boolean): Promise<unknown> => {
+      await using session = await startSession(SETTINGS)
+      const death = session
+        .run(async (_, isFatal) => {
+          void Promise.reject(new RangeError('reported'))
+          await new Promise((resolve) => process.once('uncaughtException', () => setTimeout(resolve, 20)))
+          if (isFatal) process.exit(1)
+        }, exits)
+        .then(() => session.run(() => process.exit(1)))
+      return ((await death.catch((error: unknown) => error)) as Error).cause
+    }
+    expect(await causeAfter(true)).to.include({ message: 'reported' })
+    expect(await causeAfter(false)).to.equal(undefined)
+  })
+
   it('keeps its files too young for a program that removes old temporary files @more', async () => {
     ranks = await startSession({ ...SETTINGS, transport: 'zmq' })
     const [directory = ''] = await ranks.run(() => process.env['ZMPI_JOB_DIR'])

@@ -76,6 +76,11 @@ export async function survive(): Promise<void> {
   await handled
   await pause(1)
 }
+/** The module reports the error and exits a little later, as Sentry does. */
+export async function report(): Promise<void> {
+  process.once('uncaughtException', () => void pause(20).then(() => process.exit(1)))
+  await read('reported-file')
+}
 export function fillHeap(file: string): never {
   touch(file)
   for (const all: object[] = []; ;) all.push({ at: [all.length] })

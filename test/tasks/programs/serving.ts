@@ -325,7 +325,7 @@ const rules: Record<string, () => Promise<void>> = {
       const starting = start({ ranks: 1, environment: { READING: 'no-database' }, ...where })
       equal((await causeOf(starting, 'ERR_LAUNCH'))['path'], 'no-database')
       await using pool = await start({ ranks: 1, concurrency: 2, ...where })
-      const { read, forget, survive, wait, exit } = pool.tasks
+      const { read, forget, survive, report, wait, exit } = pool.tasks
       const lost = [wait(1e6), read('no-file')].map((call) => causeOf(call, 'ERR_RANK_FAILED'))
       for (const { code, rank } of await Promise.all(lost)) deepEqual([code, rank], ['ENOENT', 0])
       const forgotten = await causeOf(forget.map([1_000_000]), 'ERR_RANK_FAILED')
@@ -333,7 +333,8 @@ const rules: Record<string, () => Promise<void>> = {
       equal(String(forgotten['text']).length, 1_000_000)
       await survive()
       equal(await causeOf(exit(), 'ERR_RANK_FAILED'), undefined)
-      deepEqual([pool.state.done, pool.state.failed], [1, 4])
+      equal((await causeOf(report(), 'ERR_RANK_FAILED'))['path'], 'reported-file')
+      deepEqual([pool.state.done, pool.state.failed], [1, 5])
     }
   },
 
