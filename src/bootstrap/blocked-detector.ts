@@ -8,10 +8,11 @@
  */
 import type { Collectives } from '../p2p/disagreement.ts'
 import type { Endpoint, WaitingOperation } from '../p2p/endpoint.ts'
-import { describeOperation, CHANGES } from '../p2p/operation.ts'
+import { describeOperation, missedWithin, CHANGES } from '../p2p/operation.ts'
 import { ANY_SOURCE, ANY_TAG } from '../wire/types.ts'
 import {
   MOST_TOLD,
+  TIME_TO_FAIL,
   type AgentMessage,
   type FinalAccount,
   type Called,
@@ -207,7 +208,8 @@ const MOST_ACCOUNTED = 256
 export function finalAccountOf(endpoint: Endpoint, nameOf: (context: number) => string): FinalAccount {
   const collectives = called(endpoint).slice(0, MOST_ACCOUNTED)
   const sends = endpoint.sites.firstSends
-  return { ...endpoint.account(), sends, unreceived: unreceived(endpoint, nameOf), collectives }
+  const missed = missedWithin(TIME_TO_FAIL)
+  return { ...endpoint.account(), sends, unreceived: unreceived(endpoint, nameOf), collectives, missed }
 }
 
 function called(endpoint: Endpoint): Called[] {

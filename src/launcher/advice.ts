@@ -79,7 +79,30 @@ function isOfZmpi(line: string): boolean {
 /** The first line, where lines of source follow. */
 const PLACE = /^(?:node:|file:\/\/|\/).*:\d+$/
 
-/** Removes what is not of the program from the report of an uncaught exception, as Node prints it. */
+/** The last lines of a rank are so many, unless they are the end of an error. */
+const LAST_LINES = 5
+/** The message of an error may have so many lines. */
+const MESSAGE_LINES = 20
+
+const isFrame = (line: string): boolean => parseFrame(line) !== undefined
+
+export function hasStack(lines: readonly string[]): boolean {
+  return lines.some(isFrame)
+}
+
+/** The last lines. If they begin within an error that the program has printed itself, they begin with its name instead. */
+export function lastLinesOf(lines: readonly string[]): readonly string[] {
+  const start = Math.max(0, lines.length - LAST_LINES)
+  // Node indents the frames and the properties of an error.
+  const head = lines.findLastIndex((line, index) => index <= start && !/^(?:\s|\}$|$)/.test(line))
+  const next = lines.findIndex((line, index) => index > head && /^[^\s}]/.test(line))
+  if (head === -1 || !hasStack(lines.slice(head, next === -1 ? undefined : next))) return lines.slice(start)
+  const earliest = Math.max(0, head - MESSAGE_LINES, lines.slice(0, head).findLastIndex(isFrame) + 1)
+  const name = lines.slice(earliest, head + 1).findLastIndex((line) => /^(?=\S).*Error\b/.test(line))
+  return lines.slice(name === -1 ? head : earliest + name)
+}
+
+/** Removes what is not of the program from an error, as Node prints it. */
 export function shortenStack(lines: readonly string[]): readonly string[] {
   const kept = trimEmpty(withoutExcerpt(trimEmpty(lines.filter((line) => !/^Node\.js v\d/.test(line)))))
   const isForeign = (line: string): boolean => FRAME.test(line) && (FRAME_OF_NODE.test(line) || isOfZmpi(line))
@@ -100,7 +123,7 @@ function withoutExcerpt(lines: readonly string[]): readonly string[] {
 /** Node's own errors, and those of zmpi, say in words what is wrong. A relative path is one that the program has given. */
 function isMeant(lines: readonly string[]): boolean {
   return lines.some((line) =>
-    /^(?:MpiError\b|\w*Error \[(?:ERR_|MpiError)|RangeError: ZMPI_|Error: E[A-Z]+: .* '[^'/])/.test(line),
+    /^(?:\S.* )?(?:MpiError\b|\w*Error \[(?:ERR_|MpiError)|RangeError: ZMPI_|Error: E[A-Z]+: .* '[^'/])/.test(line),
   )
 }
 
@@ -116,7 +139,7 @@ function withoutFacts(lines: readonly string[], isForeign: (line: string) => boo
   const [, code = ''] = /code: '(\w+)'/.exec(facts.join('\n')) ?? []
   return [...lines.slice(0, start), (lines[start] ?? '').slice(0, -2), ...lines.slice(end + 1)]
     .filter((line) => !isForeign(line))
-    .map((line, index) => (index === 0 && !line.includes(code) ? line.replace(/^(\w*Error):/, `$1 [${code}]:`) : line))
+    .map((line, index) => (index === 0 && !line.includes(code) ? line.replace(/\b(\w*Error):/, `$1 [${code}]:`) : line))
 }
 
 export function trimEmpty(lines: readonly string[]): readonly string[] {
@@ -218,6 +241,8 @@ const REMEDIES: Readonly<
     /(?:^|\n)MpiError.*: ((?:barrier|broadcast|scatter|gather|allgather|alltoall|reduce|allreduce|reduceScatter|scan|exclusiveScan|duplicate|split|subset|cartesian|free|pool|counter|lock|queue|sharedArray)(?:Into|ByHost)?)\(.* cannot complete: rank (\d+) has/,
   'see whether rank $1 sends this message before it ends, with this tag and on this communicator':
     /(?:^|\n)MpiError.*: (?:receive|probe)\w*\(.* cannot complete: rank (\d+) has/,
+  'see whether rank $1 receives this message, with this tag and on this communicator':
+    /(?:^|\n)MpiError.*: \w+ to rank (\d+) .* has (?:freed |.* without receiving it)/,
   'let all ranks call the same collectives in the same order, with the same types, lengths, root and operator':
     /(?:^|\n)MpiError.*: the ranks of .+ disagree on/,
   'see $1': /(?:^|\n)MpiError.*: \w+(?:\(.*\))? at (\S+:\d+) /,
@@ -278,14 +303,15 @@ function withPath(place: string): string {
   return path === place ? path : readOr(path, () => fileURLToPath(place))
 }
 
-/** @param isException whether `lines`, which `shortenStack` has left, are those of an uncaught exception */
+/** @param isException whether `lines`, which `shortenStack` has left, are those of an error */
 export function adviceAfterExit(
   code: number | undefined,
   lines: readonly string[],
   isException: boolean,
   command: string,
 ): string {
-  const text = lines.join('\n')
+  // A program that prints an error may write words before it.
+  const text = lines.join('\n').replace(/^\S.*? (?=MpiError[ :])/m, '')
   // The error of a task has the words of `describeDeath`.
   const crash = CRASHES.find(({ cause }) => text.includes(` because ${cause}`))
   if (crash !== undefined) return crash.next

@@ -36,6 +36,9 @@ export class RankRecord {
   isExpendable = false
   /** Resolves when its output has been read. */
   output: Promise<unknown> = Promise.resolve()
+  markGone: () => void = () => {}
+  /** Resolves when its process has ended and its output has been read. */
+  readonly gone: Promise<void> = new Promise((resolve) => (this.markGone = resolve))
   /** While its process is stopped (SIGSTOP): the timer that reports it. */
   stopped: NodeJS.Timeout | undefined
   /** While its process exits: the timer that reports it if that takes long. */
@@ -101,12 +104,35 @@ export type FailureCause =
   | { readonly kind: 'hosts'; readonly failures: readonly HostFailure[] }
   | { readonly kind: 'timeout'; readonly seconds: number }
   | { readonly kind: 'interrupted'; readonly signal: NodeJS.Signals }
-  /** The ranks have used `zmpi/resume` in different ways, or another job has taken their directory. */
-  | { readonly kind: 'saving'; readonly reason: string }
+  /** The ranks have used `zmpi/resume` in different ways, or another job has taken their directory. `early` has left the loop first. */
+  | { readonly kind: 'saving'; readonly reason: string; readonly early?: number | undefined }
   /** The state is saved, and the job starts again on other hosts, or with another number of ranks. */
   | { readonly kind: 'moved' }
   /** Output cannot be written. EPIPE: the reader has had enough. */
   | { readonly kind: 'output'; readonly where: string; readonly error: NodeJS.ErrnoException }
+
+/**
+ * The running ranks that may have caused a failure by leaving, the earliest cause first. An error also makes a rank leave its loop of
+ * steps, or call `finalize` or `free` in a `finally` block. Then the job can fail before that rank does.
+ */
+export function suspectsOf(failure: FailureCause, records: readonly RankRecord[]): RankRecord[] {
+  const suspects = new Set<RankRecord | undefined>()
+  if (failure.kind === 'process') suspects.add(records[failure.rank])
+  if (failure.kind === 'saving') suspects.add(records[failure.early ?? -1])
+  if (failure.kind === 'deadlock') for (const record of records) if (record.hasLeft) suspects.add(record)
+  // The loop also reaches the ranks that it adds.
+  for (const suspect of suspects) for (const rank of suspect?.farewell?.missed ?? []) suspects.add(records[rank])
+  return [...suspects].toReversed().filter((one): one is RankRecord => one?.isRunning === true && !one.isExpendable)
+}
+
+/** The failure of the first suspect that has failed by itself. Without one, the failure stands. */
+export function originOf(failure: FailureCause, suspects: readonly RankRecord[]): FailureCause {
+  for (const { rank, end, farewell } of suspects) {
+    const isConsequence = failure.kind === 'process' && farewell?.missed?.includes(failure.rank) === true
+    if (end !== undefined && end.code !== 0 && !isConsequence) return { kind: 'process', rank, end }
+  }
+  return failure
+}
 
 export interface Loss {
   readonly source: number

@@ -152,6 +152,7 @@ export class Job {
       this.#timers.push(setTimeout(end, Math.max(0, this.#runs.begun + seconds * 1000 - performance.now())))
     }
     await this.#allGone
+    await this.#failure.observed
     for (const timer of [...this.#timers, this.#lastWait]) clearTimeout(timer)
     this.#failure.stop()
     this.#ending.stop()
@@ -160,7 +161,6 @@ export class Job {
     if (failure !== undefined) this.#failure.declare(failure, [])
     if (!this.#runs.goOn(this.#failure.first)) await this.#releaseState()
     await this.#agent.close()
-    await this.#failure.observed
     this.#failure.report()
     // After a failure, unreceived messages are most likely its consequence.
     if (this.#failure.first === undefined)
@@ -461,7 +461,7 @@ export class Job {
       runs: this.#runs,
       post: (rank, order) => this.#post(rank, { type: 'saving', order }),
       say: (text) => this.#say(text),
-      fail: (reason) => this.#failure.declare({ kind: 'saving', reason }),
+      fail: (reason, early) => this.#failure.declare({ kind: 'saving', reason, early }),
       interrupt: (signal) => {
         // All ranks get the signal that has come to one of them.
         if (this.#failure.first === undefined) this.interrupt(signal)
@@ -515,6 +515,7 @@ export class Job {
 
   async #onGone(rank: number): Promise<void> {
     await this.#record(rank).output
+    this.#record(rank).markGone()
     const { first: failure } = this.#failure
     // After a failure, only its own stack trace is shown. Those of other ranks are most likely consequences.
     if (failure === undefined || failure.kind === 'interrupted') await this.#request.output.release(rank)

@@ -52,8 +52,8 @@ export interface LooksOptions {
   readonly runs: JobRuns
   readonly post: (rank: number, order: SavingOrder) => void
   readonly say: (text: string) => void
-  /** Ends the job, because ranks use `zmpi/resume` in different ways. */
-  readonly fail: (reason: string) => void
+  /** Ends the job, because ranks use `zmpi/resume` in different ways. @param early the rank that has left the loop first */
+  readonly fail: (reason: string, early?: number) => void
   /** A signal that ends jobs has come to a rank. */
   readonly interrupt: (signal: EndingSignal) => void
   /** The ranks end, because the job starts again. */
@@ -254,8 +254,9 @@ export class Looks {
     const shortest = Math.min(...certain)
     const apart = lengths.findIndex((length) => length !== undefined && length > shortest)
     if (apart !== -1) {
-      const [one, other] = [certain.indexOf(shortest), apart].map((rank) => `rank ${rank} ${describe(ranks[rank])}`)
-      this.#mistake(`${one}, and ${other}`)
+      const early = certain.indexOf(shortest)
+      const [one, other] = [early, apart].map((rank) => `rank ${rank} ${describe(ranks[rank])}`)
+      this.#mistake(`${one}, and ${other}`, early)
     } else if (new Set(lengths).size === 1) {
       // Those that are still there have done all steps.
       this.#goOn()
@@ -358,8 +359,8 @@ export class Looks {
     this.#end(this.#code as number)
   }
 
-  #mistake(reason: string): void {
-    this.#options.fail(reason)
+  #mistake(reason: string, early?: number): void {
+    this.#options.fail(reason, early)
     this.#phase = 'over'
   }
 

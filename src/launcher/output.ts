@@ -8,11 +8,13 @@
 import { closeSync, constants, existsSync, fstatSync, openSync, promises, readdirSync, renameSync } from 'node:fs'
 import { join } from 'node:path'
 import { Writable, type Readable } from 'node:stream'
+import { stripVTControlCharacters } from 'node:util'
 import { readOr, tryWrite, withErrorName } from '../errors.ts'
 import type { StreamName } from '../protocol/agents.ts'
 import { LAST_WORDS_MARKER } from '../protocol/environment.ts'
 import { makeDirectory } from '../directories.ts'
 import { within } from '../wait-limits.ts'
+import { lastLinesOf } from './advice.ts'
 import { UsageError } from './option-table.ts'
 import type { LaunchOptions } from './options.ts'
 
@@ -191,8 +193,8 @@ const MARKER = Buffer.from(LAST_WORDS_MARKER)
 const NOTHING = Buffer.alloc(0)
 /** Bytes of a stream that are remembered. A native stack trace may take most of them. */
 const RECENT_BYTES = 16_384
-/** The last lines of a rank are at most so many, and have at most so many characters in all. */
-const [RECENT_LINES, RECENT_LENGTH] = [5, 4096]
+/** The last lines of a rank have at most so many characters in all. */
+const RECENT_LENGTH = 4096
 /** If Node crashes, it prints these lines around the one that names the cause: native frames, garbage collections and headings. */
 const CRASH_DETAILS =
   /^(?: *\d+: (?:0x[\da-f]+|[\dA-F]{16}) .*|----- Native stack trace -----|#|#FailureMessage .*)\r?\n|^<--- Last few GCs[^]*?^(?=FATAL ERROR)/gm
@@ -243,12 +245,12 @@ export class LastWordsFilter {
   }
 
   lastWords(): LastWords {
-    if (this.#held !== undefined) return { lines: linesOf(Buffer.concat(this.#held).toString()), alreadyShown: false }
-    const text = this.#recent.toString().replace(CRASH_DETAILS, '')
+    if (this.#held !== undefined) return { lines: linesOf(plainText(Buffer.concat(this.#held))), alreadyShown: false }
+    const text = plainText(this.#recent).replace(CRASH_DETAILS, '')
     const lines = linesOf(text.slice(-RECENT_LENGTH))
     // The first line may have lost its beginning.
     if ((this.#recent.length === RECENT_BYTES || text.length > RECENT_LENGTH) && lines.length > 1) lines.shift()
-    return { lines: lines.slice(-RECENT_LINES), alreadyShown: true }
+    return { lines: lastLinesOf(lines), alreadyShown: true }
   }
 
   release(): Buffer {
@@ -268,6 +270,11 @@ function markerLengthAtEnd(bytes: Buffer): number {
   const start = bytes.lastIndexOf(0)
   const length = start === -1 ? 0 : bytes.length - start
   return length < MARKER.length && bytes.subarray(bytes.length - length).equals(MARKER.subarray(0, length)) ? length : 0
+}
+
+/** Without colours. */
+function plainText(bytes: Buffer): string {
+  return stripVTControlCharacters(bytes.toString())
 }
 
 function linesOf(text: string): string[] {

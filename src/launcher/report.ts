@@ -4,9 +4,10 @@
  * The block has the last words of the rank without the lines of Node and zmpi, and one next step.
  */
 import { MpiError, withErrorName } from '../errors.ts'
+import { TIME_TO_FAIL } from '../protocol/control.ts'
 import { counted, ranksText, shortened } from '../text.ts'
 import { FREE_DESCRIPTORS, NODE_COMMAND, NO_DESCRIPTOR } from './advice.ts'
-import { adviceAfterExit, adviceAfterSignal, crashOf, shortenStack, trimEmpty } from './advice.ts'
+import { adviceAfterExit, adviceAfterSignal, crashOf, hasStack, shortenStack, trimEmpty } from './advice.ts'
 import type { HostFailure, ProcessEnd } from './agent.ts'
 import type { FailureCause, Leftovers, Loss, RankRecord } from './ending.ts'
 
@@ -22,10 +23,14 @@ export interface FailureFacts {
   readonly others: number
   /** A table of all ranks' activities; empty where that does not help. */
   readonly activity: readonly string[]
+  /** These ranks may have caused the failure by leaving, but have not ended within `TIME_TO_FAIL`. */
+  readonly late?: readonly number[]
 }
 
 /** Most ranks that a report lists one by one. */
 const MOST_LISTED = 32
+/** Most lines of a rank that a report shows a second time. */
+const MOST_REPEATED = 12
 /** How ranks wait that serve a pool of `zmpi/pool`. */
 const SERVING = 'messages(source 0, tag 1) on world.duplicate'
 
@@ -39,16 +44,24 @@ function remedyOfDeadlock(report: string): string {
     : `the other ranks serve a pool and never call ${call}(): pass the communicator self as its last argument`
 }
 
+/** An uncaught error, or one that the program has printed itself. */
+function isError({ lines, alreadyShown }: FailureFacts['lastWords']): boolean {
+  return !alreadyShown || hasStack(lines)
+}
+
 export function failureBlock(facts: FailureFacts): string {
-  const { failure, rank, others, activity, speaker = 'zmpirun' } = facts
+  const { failure, rank, others, activity, late = [], speaker = 'zmpirun' } = facts
   const { lines, alreadyShown } = facts.lastWords
-  const words = alreadyShown ? trimEmpty(lines) : shortenStack(lines)
+  const words = isError(facts.lastWords) ? shortenStack(lines) : trimEmpty(lines)
   const [what, next, details = []] = explain(facts, words)
   const below = [...details]
+  const quoted = (alreadyShown ? shortened(words, MOST_REPEATED) : words).map((line) => `| ${line}`)
   if (rank !== undefined && words.length > 0)
-    below.push(alreadyShown ? 'its last lines:' : 'its last words:', ...words.map((line) => `| ${line}`))
+    below.push(alreadyShown ? 'its last lines:' : 'its last words:', ...quoted)
   if (activity.length > 0 && failure.kind !== 'timeout') below.push('the ranks at that moment:')
   below.push(...activity)
+  const hidden = `still ran ${TIME_TO_FAIL / 1000} s later; a slow finally block may hide an error there`
+  if (late.length > 0) below.push(`${ranksText(late)} ${hidden}`)
   if (others > 0) below.push(`${counted(others, rank === undefined ? 'rank' : 'other rank')} stopped`)
   if (next !== '') below.push(`next: ${next}`)
   const where = rank === undefined ? '' : `${nameRank(rank)} `
@@ -140,7 +153,7 @@ function explain(
       if (crash !== undefined) return [what, crash.next]
       if (speaker === 'zmpi') return [what, 'see what it has printed, and what its launcher says of it']
       if (signal !== undefined) return [what, adviceAfterSignal(signal)]
-      const advice = adviceAfterExit(code, words, !lastWords.alreadyShown, command)
+      const advice = adviceAfterExit(code, words, isError(lastWords), command)
       const isElsewhere = rank !== undefined && !rank.isLocal
       return [what, isElsewhere ? advice.replace(/^install it for this program/, `$& on ${rank.host}`) : advice]
     }

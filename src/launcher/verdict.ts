@@ -2,13 +2,14 @@
  * Why a job ends early, and how.
  *
  * The first failure counts: it is reported once, with what each rank was doing, and the remaining ranks are ended by signals.
- * Later failures are its consequences.
+ * Later failures are its consequences, except that of a rank which has caused the first one by leaving: see `suspectsOf`.
  */
-import { stripVTControlCharacters } from 'node:util'
 import type { Logger } from '../logger.ts'
+import { TIME_TO_FAIL } from '../protocol/control.ts'
 import type { EndingSignal } from '../protocol/saving.ts'
+import { within } from '../wait-limits.ts'
 import { Observer, type ObserverOptions } from './diagnosis.ts'
-import type { FailureCause } from './ending.ts'
+import { originOf, suspectsOf, type FailureCause, type RankRecord } from './ending.ts'
 import type { Output } from './output.ts'
 import { failureBlock, type Speaker } from './report.ts'
 
@@ -44,8 +45,9 @@ export class JobFailure {
   first: FailureCause | undefined
   #others = 0
   #activity: readonly string[] = []
-  /** Resolves when the ranks have said what they were doing, if they are being asked. */
+  /** Resolves when `first` is certain, and the ranks have said what they were doing, if they are being asked. */
   observed: Promise<void> = Promise.resolve()
+  #late: readonly number[] = []
   #isReported = false
 
   constructor(options: JobFailureOptions) {
@@ -72,18 +74,42 @@ export class JobFailure {
   declare(failure: FailureCause, signals: readonly NodeJS.Signals[] = this.#signalsAfter(failure)): void {
     if (this.first !== undefined && !(this.#isMoving && failure.kind === 'interrupted')) return
     this.first = failure
+    this.observer.stop()
+    const suspects = suspectsOf(failure, this.#options.records)
+    this.observed =
+      suspects.length === 0 ? this.#endRanks(failure, signals) : this.#awaitSuspects(failure, suspects, signals)
+    if (!('rank' in failure)) void this.observed.then(() => this.report())
+  }
+
+  /** If one of the suspects fails by itself, that is the first failure. A signal would end it before it shows its error. */
+  async #awaitSuspects(
+    failure: FailureCause,
+    suspects: readonly RankRecord[],
+    signals: readonly NodeJS.Signals[],
+  ): Promise<void> {
+    this.#escalation.left = signals
+    await within(TIME_TO_FAIL, Promise.all(suspects.map(({ gone }) => gone)))
+    // The user has not waited, and has had the ranks signalled.
+    if (this.#escalation.left !== signals) return
+    const origin = originOf(failure, suspects)
+    if (origin === failure) this.#late = suspects.filter(({ isRunning }) => isRunning).map(({ rank }) => rank)
+    this.first = origin
+    await this.#endRanks(origin, signals)
+  }
+
+  /** Resolves when the ranks have said what they were doing, if they are asked. */
+  async #endRanks(failure: FailureCause, signals: readonly NodeJS.Signals[]): Promise<void> {
     const { records, log } = this.#options
     const isNamed = (rank: number): boolean => 'rank' in failure && failure.rank === rank
     this.#others = records.filter(({ rank, isRunning }) => isRunning && !isNamed(rank)).length
     log.info({ failure: failure.kind, others: this.#others }, 'the job ends')
-    this.observer.stop()
     if (failure.kind === 'deadlock') this.#breakDeadlock(failure.lines, signals)
     else if (failure.kind === 'timeout' || (TABLED.has(failure.kind) && this.observer.hasMuchToTell)) {
       // The ranks say what they are doing before they are ended.
-      this.observed = this.observer.table().then((lines) => void (this.#activity = lines))
-      this.#escalation.schedule(signals, this.observed)
+      const table = this.observer.table()
+      this.#escalation.schedule(signals, table)
+      this.#activity = await table
     } else this.#escalation.start(signals)
-    if (!('rank' in failure)) void this.observed.then(() => this.report())
   }
 
   get #isMoving(): boolean {
@@ -134,9 +160,16 @@ export class JobFailure {
     if (failure.kind === 'interrupted' || failure.kind === 'moved' || isBroken) return
     const { records, output, speaker } = this.#options
     const rank = 'rank' in failure ? records[failure.rank] : undefined
-    const { lines, alreadyShown } = output.lastWords(rank?.rank)
-    const lastWords = { lines: lines.map(stripVTControlCharacters), alreadyShown }
-    const facts = { failure, rank, lastWords, others: this.#others, activity: this.#activity, speaker }
+    const lastWords = output.lastWords(rank?.rank)
+    const facts = {
+      failure,
+      rank,
+      lastWords,
+      speaker,
+      others: this.#others,
+      activity: this.#activity,
+      late: this.#late,
+    }
     output.notice(failureBlock(facts))
   }
 

@@ -278,6 +278,18 @@ function codeOf({ how }: Departure): MpiErrorCode {
   return how === 'garbled' ? 'ERR_PROTOCOL' : 'ERR_RANK_EXITED'
 }
 
+/** The latest processes that have failed an operation of this one, because they have ended or have freed its communicator. */
+let missed = { processes: [] as readonly number[], at: 0 }
+
+function noteMissed(processes: readonly number[]): void {
+  missed = { processes, at: performance.now() }
+}
+
+/** The processes whose leaving has failed an operation within so many milliseconds. */
+export function missedWithin(milliseconds: number): readonly number[] {
+  return performance.now() - missed.at < milliseconds ? missed.processes : []
+}
+
 /** `receive(source 1, tag 5) at ring.ts:12 timed out after 2000 ms; 3 messages from rank 1 with tag 0 are queued` */
 export function waitText(waiting: DescribedWait, cause: Cause, queued: string, site?: string): MpiError {
   const { scope, tag, operation } = waiting
@@ -290,6 +302,8 @@ export function waitText(waiting: DescribedWait, cause: Cause, queued: string, s
     ...(tag === ANY_TAG || isCollective(waiting.context) ? {} : { tag }),
     ...(cause.reason === undefined ? {} : { cause: cause.reason }),
   })
+  if (cause.code === 'ERR_RANK_EXITED')
+    noteMissed(peer === undefined ? scope.processes : scope.processes.slice(peer, peer + 1))
   // The platform's convention, by which callers tell an abort from a failure.
   if (cause.code === 'ERR_ABORTED') error.name = 'AbortError'
   return error
@@ -338,6 +352,7 @@ function unreceivedError(send: DescribedSend, code: MpiErrorCode, why: string, s
   const { operation, scope, peer, tag } = send
   const rank = scope.rankOf(peer.rank)
   const text = `${describeSend(send, site)}: rank ${rank} ${why}`
+  noteMissed([peer.rank])
   return new MpiError(code, text, { ...callFacts(operation, scope), peer: rank, tag })
 }
 

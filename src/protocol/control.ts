@@ -116,6 +116,9 @@ export type FoundAddress = AgentMessage & { readonly type: 'at' }
 /** Packets with messages, sent to or received from peers: pairs [rank of the peer, packets]. */
 export type MessageCounts = readonly (readonly [number, number])[]
 
+/** Milliseconds in which a rank that has left because of an error can clean up, and then end with that error. */
+export const TIME_TO_FAIL = 3000
+
 export interface FinalAccount {
   readonly sent: MessageCounts
   readonly received: MessageCounts
@@ -127,6 +130,8 @@ export interface FinalAccount {
   readonly collectives: readonly Called[]
   /** The first messages that it has sent on `world`. */
   readonly sends?: readonly { readonly destination: number; readonly tag: number; readonly at: string }[]
+  /** Ranks that have failed one of its operations within `TIME_TO_FAIL`, because they have ended or have freed the communicator. */
+  readonly missed?: readonly number[]
 }
 
 /** The collectives that a rank has called on one communicator, for others must have called as many. */

@@ -34,6 +34,54 @@ describe('the first failure', () => {
     expect(stderr).to.include('| the disk is full\n')
   })
 
+  for (const [mistake, report] of [
+    ['file', /\| failed: Error: ENOENT: .*\n(?: {2}\| {5}at .*prints-error.*\n)+ {2}next: a relative path/],
+    ['barrier', /\| failed: MpiError \[ERR_RANK_EXITED\]: barrier.*\n {2}next: let every rank call barrier\(\)/],
+  ] as const)
+    it(`has the error that the program has printed itself, and its next step: ${mistake} @more`, async () => {
+      const { code, stderr } = await zmpirun([
+        '-n',
+        mistake === 'file' ? '1' : '2',
+        program('prints-error.mjs'),
+        mistake,
+      ])
+      expect(code).to.equal(4)
+      expect(stderr).to.match(report)
+    })
+
+  describe('of a rank that leaves and cleans up before its error ends it @more', () => {
+    const CLEANS_UP = program('cleans-up.mjs')
+
+    for (const way of ['barrier', 'receive', 'send', 'free', 'deadlock'])
+      it(`is that error, although the other ranks fail earlier: ${way}`, async () => {
+        const { code, stdout, stderr } = await zmpirun(['-n', '3', CLEANS_UP, way, '1000'])
+        expect(stderr).to.match(/^zmpirun: rank 1 .* exited with code 1\n[^]*\| Error: the real cause\n/m)
+        expect(stdout + stderr).not.to.include('MpiError')
+        expect(code).to.equal(1)
+      })
+
+    it('is that error in a loop of steps, so the job restarts', async () => {
+      const cwd = mkdtempSync(join(tmpdir(), 'zmpi-test-'))
+      try {
+        const { code, stderr } = await zmpirun(['-n', '2', '--restarts', '1', CLEANS_UP, 'steps', '500', 'state'], {
+          cwd,
+        })
+        expect([code, times(stderr, '| Error: the real cause')], stderr).to.deep.equal([1, 2])
+      } finally {
+        rmSync(cwd, { recursive: true })
+      }
+    })
+
+    it('is the earlier one if that takes too long, and the report names the rank', async () => {
+      const { code, stderr } = await zmpirun(['-n', '2', CLEANS_UP, 'send', '1000000'])
+      expect(code).to.equal(1)
+      expect(stderr)
+        .to.match(/^zmpirun: rank 0 .* exited with code 1\n/m)
+        .and.include('rank 1 still ran 3 s later')
+        .and.include('next: see whether rank 1 receives this message')
+    })
+  })
+
   it('comes at once, not when the others have ended @more', async () => {
     const run = new Run(['--kill-grace', '60', '-n', '2', 'sh', '-c', script])
     await run.until(/zmpirun: rank 0 .* exited with code 3/)

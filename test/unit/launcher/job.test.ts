@@ -112,6 +112,70 @@ describe('Job', () => {
     expect(told).to.include('2 other ranks stopped')
   })
 
+  describe('when a rank fails because another one has left', () => {
+    const account = { type: 'ended', sent: [], received: [], confirmed: [], unreceived: [], collectives: [] } as const
+    const leave = (rank: number, ...missed: number[]): void => agent.events.onMessage(rank, { ...account, missed })
+    const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve))
+
+    it('reports the earliest cause with its status, and signals nobody before', async () => {
+      const { result } = start(4, 5)
+      leave(2)
+      leave(1, 2)
+      leave(0, 1)
+      agent.end(0, 5)
+      agent.end(1, 6)
+      await turn()
+      expect([agent.signals, told]).to.deep.equal([[], ''])
+      agent.end(2, 7)
+      while (agent.signals.length === 0) await turn()
+      agent.end(3, undefined, 'SIGTERM')
+      expect((await result).exitCode).to.equal(7)
+      expect(told).to.match(/^zmpirun: rank 2 .* exited with code 7\n {2}1 other rank stopped\n/)
+    })
+
+    it('keeps that failure if the other rank ends well', async () => {
+      const { result } = start(2, 5)
+      leave(1)
+      leave(0, 1)
+      agent.end(0, 5)
+      agent.end(1, 0)
+      expect((await result).exitCode).to.equal(5)
+      expect(told).not.to.include('still ran')
+    })
+
+    it('keeps that failure if the other rank fails because of it', async () => {
+      const { result } = start(2, 5)
+      leave(0, 1)
+      agent.end(0, 5)
+      leave(1, 0)
+      agent.end(1, 6)
+      expect((await result).exitCode).to.equal(5)
+    })
+
+    it('does not blame the other rank for a signal of the user', async () => {
+      const { job, result } = start(2, 5)
+      leave(1)
+      leave(0, 1)
+      agent.end(0, 5)
+      job.interrupt('SIGINT')
+      expect(agent.signals).to.deep.equal(['SIGKILL'])
+      agent.end(1, undefined, 'SIGKILL')
+      expect((await result).exitCode).to.equal(5)
+    })
+
+    it('waits neither for a rank that may fail, nor for one that was not missed', async () => {
+      const { result } = start(3, 5)
+      agent.events.onMessage(1, { type: 'expendable', isExpendable: true })
+      leave(1)
+      leave(2)
+      leave(0, 1)
+      agent.end(0, 5)
+      expect(agent.signals).to.deep.equal(['SIGTERM'])
+      for (const rank of [1, 2]) agent.end(rank, 6)
+      expect((await result).exitCode).to.equal(5)
+    })
+  })
+
   it('sends SIGKILL to who has not ended after the grace', async () => {
     const { result } = start(2, 0)
     agent.end(0, 1)

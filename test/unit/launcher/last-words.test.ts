@@ -51,6 +51,37 @@ describe('LastWordsFilter', () => {
     expect(new LastWordsFilter().lastWords()).to.deep.equal({ lines: [], alreadyShown: true })
   })
 
+  describe('after an error that the program has printed', () => {
+    const frames = Array.from({ length: 6 }, (_, line) => `    at main (/work/app.js:${line + 1}:5)`)
+    const properties = [...frames, '    at last (/work/app.js:9:1) {', "  code: 'E',", '  [cause]: Error: inner', '}']
+    const lastOf = (lines: readonly string[]): readonly string[] => {
+      const filter = new LastWordsFilter()
+      feed(filter, `${lines.join('\n')}\n`, 100)
+      return texts(filter)
+    }
+
+    for (const [what, error] of [
+      ['its frames', ['TypeError: no', ...frames]],
+      ['words before it, and its properties', ['failed: Error: no', ...properties]],
+      ['a message of several lines', ['AssertionError: they differ:', '', '1 !== 2', '', ...frames]],
+      ['another name', ['Timeout: no', ...frames]],
+      ['lines behind it', ['Error: no', ...properties, '', 'one', 'two', 'three']],
+    ] as const)
+      it(`gives all of it, with ${what}`, () => {
+        expect(lastOf(['Error: an earlier one', ...frames, 'step 7', ...error])).to.deep.equal(error)
+      })
+
+    it('gives all of it, without its colours', () => {
+      const grey = frames.map((frame) => `\x1b[90m${frame}\x1b[39m`)
+      expect(lastOf(['Error: no', ...grey])).to.deep.equal(['Error: no', ...frames])
+    })
+
+    it('gives five lines if the program has gone on', () => {
+      const table = ['sums:', '  1', '  2', '  3', '  4', '  5']
+      expect(lastOf(['Error: handled', ...frames, ...table])).to.deep.equal(table.slice(1))
+    })
+  })
+
   it('drops a line whose head it has forgotten', () => {
     const filter = new LastWordsFilter()
     feed(filter, `${'x'.repeat(5000)}\nend\n`, 1000)
