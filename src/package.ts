@@ -42,6 +42,13 @@ export function refuseOtherRuntime(): void {
   if (name !== undefined) throw new MpiError('ERR_LAUNCH', `${name} cannot run zmpi: let Node run this program`)
 }
 
+/** @throws MpiError `ERR_LAUNCH` in a single executable. Each start of Node would run that program again, which would start the next one. */
+export function refuseSingleExecutable(): void {
+  if (!process.getBuiltinModule('node:sea').isSea()) return
+  const text = `zmpi has to start Node, but ${process.execPath} is a single executable, which runs only its own program`
+  throw new MpiError('ERR_LAUNCH', `${text}: let Node run this program`)
+}
+
 /** The URL of a file of zmpi. `from` is `import.meta.url` of the caller, which is undefined in a bundle that is a CommonJS module. */
 export function ownFile(from: string | undefined, path: string): URL {
   return new URL(path, from ?? 'file:')

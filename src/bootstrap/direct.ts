@@ -7,6 +7,7 @@ import type { Socket } from 'node:net'
 import { fileURLToPath } from 'node:url'
 import { isMainThread } from 'node:worker_threads'
 import { MpiError, isMpiError } from '../errors.ts'
+import { refuseSingleExecutable } from '../package.ts'
 import { ControlClient, type AgentMessage, type Entry } from '../protocol/control.ts'
 import type { Engine } from './engine.ts'
 import { workerRefusal, type Membership } from './membership.ts'
@@ -37,6 +38,7 @@ export class DirectMembership implements Membership {
 
   /** Starts the proxy, so that the ranks find each other while their programs begin. */
   constructor(engine: Engine) {
+    refuseSingleExecutable()
     const { meeting } = engine
     this.#engine = engine
     const handed = meeting.kind === 'pmi' && 'fd' in meeting.at ? meeting.at.fd : undefined

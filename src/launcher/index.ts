@@ -7,7 +7,7 @@ import { fileURLToPath } from 'node:url'
 import { MpiError, refuse } from '../errors.ts'
 import type { Statistics } from '../insight/statistics.ts'
 import { misspeltOption } from '../nearest.ts'
-import { refuseBundle, refuseOtherRuntime } from '../package.ts'
+import { refuseBundle, refuseOtherRuntime, refuseSingleExecutable } from '../package.ts'
 import { isWindows } from '../protocol/windows.ts'
 import type { RankResult } from './ending.ts'
 import { launchJob, listenToSignals, lockDirectory, type LaunchRequest, type Servers } from './launch-job.ts'
@@ -128,7 +128,11 @@ function prepare(settings: LaunchSettings): Prepared {
   settings.signal?.throwIfAborted()
   return withLaunchError(() => {
     const options = toOptions(settings)
-    return { options, plan: planJob(options, thisMachine(), process.env) }
+    const plan = planJob(options, thisMachine(), process.env)
+    // Node runs the scripts, and the agents of other hosts.
+    if (plan.programs.some(({ kind }) => kind !== 'executable') || plan.placements.some(({ host }) => !host.isLocal))
+      refuseSingleExecutable()
+    return { options, plan }
   })
 }
 

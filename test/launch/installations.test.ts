@@ -180,6 +180,24 @@ describe('zmpi', () => {
       expect(underNode(asBun, ...words)).to.match(/^\S+ Bun cannot run zmpi: let Node run this program\n$/)
   })
 
+  it('does not take a single executable for Node, but starts other programs from it @more', () => {
+    const run = (script: string): string => {
+      const text = `process.getBuiltinModule('node:sea').isSea = () => true
+        const { launch } = await import('${ROOT}dist/lib/launcher/index.js')
+        try { ${script} } catch (error) { console.log(error.code, error.message) }`
+      return underNode('', '--input-type=module', '-e', text)
+    }
+    for (const script of [
+      `await (await import('${ROOT}dist/lib/api/pool.js')).startPool('${program('replaced-tasks.mjs')}')`,
+      "await launch({ program: 'true', launcher: 'local', hosts: 'other' })",
+      `Object.assign(process.env, { RANK: 0, WORLD_SIZE: 2, LOCAL_WORLD_SIZE: 2, MASTER_ADDR: 'localhost', MASTER_PORT: 1 })
+        process.env.ZMPI_START_TIMEOUT = 1
+        await import('${ROOT}dist/lib/api/index.js')`,
+    ])
+      expect(run(script)).to.match(/^ERR_LAUNCH .* is a single executable, .*: let Node run this program\n$/)
+    expect(run("console.log((await launch({ program: 'true', ranks: 1 })).exitCode)")).to.equal('0\n')
+  })
+
   it('names the Nodes on which zmpirun runs, on one that is too old @more', () => {
     const older = ['--import', 'data:text/javascript,delete process.getBuiltinModule']
     const { status, stderr } = spawnSync(process.execPath, [...older, `${ROOT}bin/zmpirun.js`], { encoding: 'utf8' })
