@@ -3,10 +3,11 @@
  * that die, that have done enough, or that run a task that was given up.
  */
 import { statSync } from 'node:fs'
+import { createRequire } from 'node:module'
 import * as path from 'node:path'
 import { fileURLToPath, pathToFileURL } from 'node:url'
 import { isDeepStrictEqual } from 'node:util'
-import { MpiError, tryWrite } from '../errors.ts'
+import { MpiError, readOr, tryWrite } from '../errors.ts'
 import { LONGEST_DELAY } from '../globals.ts'
 import type { LaunchSettings, PoolJobs } from '../launcher/index.ts'
 import { watchModule } from '../node-internals.ts'
@@ -142,13 +143,14 @@ function withoutTimeout(settings: object): Partial<LaunchSettings> {
 }
 
 function jobSettings(file: string, settings: Partial<LaunchSettings>): LaunchSettings {
-  const { environment, hosts, hostfile } = settings
+  const { environment, hosts, hostfile, workingDirectory = '.' } = settings
   const program = fileURLToPath(ownFile(import.meta.url, '../tasks/worker.js'))
   // Each pool would start the next one.
   if (process.argv[1] === program)
     throw new Error(`${file} starts a pool within a pool; give the tasks a module of their own, which starts nothing`)
   const given = environment?.['NODE_OPTIONS'] ?? process.env['NODE_OPTIONS'] ?? ''
-  const options = [given, ...ownOptions(LOADING_OPTION).map(quote)].join(' ').trim()
+  const loading = ownOptions(LOADING_OPTION).map((option) => withFile(option, workingDirectory))
+  const options = [given, ...loading.map(quote)].join(' ').trim()
   const module = pathToFileURL(file).href
   // Node 20 refuses these in NODE_OPTIONS. Other hosts may have their Node elsewhere.
   const profiling = (hosts ?? hostfile) === undefined ? ownOptions(PROFILING_OPTION) : []
@@ -172,14 +174,32 @@ const LOADING_OPTION =
 /** Options by which Node writes profiles. Ranks write theirs beside this program's, under names of their own. */
 const PROFILING_OPTION = /^--(cpu|heap)-prof(-dir|-interval)?(=|$)/
 const TAKES_NEXT_WORD = /^(-r|-C|--require|--import|--loader|--experimental-loader|--conditions|--\w+-prof-\w+)$/
+/** Node takes no `=` behind a short option. */
+const LONG_NAMES: Readonly<Record<string, string>> = { '-r': '--require', '-C': '--conditions' }
 
-/** The options of this kind on Node's own command line, with their values. */
+/** The options of this kind on Node's own command line, each as one word: `--require=dotenv/config`. */
 function ownOptions(kind: RegExp): string[] {
   const words = process.execArgv
   return words.flatMap((word, index) => {
     if (!kind.test(word)) return []
-    return TAKES_NEXT_WORD.test(word) ? [word, words[index + 1] ?? ''] : [word]
+    return TAKES_NEXT_WORD.test(word) ? `${LONG_NAMES[word] ?? word}=${words[index + 1] ?? ''}` : word
   })
+}
+
+/** An option of Node whose value names a module, with that value. */
+const PRELOADING_OPTION = /^(--require|--import|--loader|--experimental-loader)=(.+)$/s
+/** Node has looked for such modules from here, unless the program has changed its directory before it loaded this file. */
+const FIRST_DIRECTORY = readOr('.', () => process.cwd())
+
+/** If ranks in this directory would not find the module that the option names, returns the option with its file. */
+function withFile(option: string, directory: string): string {
+  const [, name, module] = PRELOADING_OPTION.exec(option) ?? []
+  if (module === undefined) return option
+  const find = (from: string): string | undefined =>
+    readOr(undefined, () => createRequire(path.resolve(from, 'program.js')).resolve(module))
+  const file = find(FIRST_DIRECTORY)
+  if (file === undefined || file === find(directory)) return option
+  return `${name}=${name === '--require' ? file : pathToFileURL(file).href}`
 }
 
 /** As `NODE_OPTIONS` needs it. */

@@ -403,6 +403,26 @@ describe('a pool that a program starts', function () {
     expect(printed).to.deep.equal({ stdout: 'answer: 42\n', stderr: '' })
   })
 
+  it('gives its ranks the modules that its program preloads, also in another working directory @more', async () => {
+    const at = (name: string): string => join(directory, 'the server', name)
+    mkdirSync(at('node_modules/package'), { recursive: true })
+    for (const name of ['imported.mjs', 'required.cjs', 'node_modules/package/index.js'])
+      writeFileSync(at(name), 'globalThis.loaded = (globalThis.loaded ?? 0) + 1')
+    writeFileSync(at('module.mjs'), 'export const count = () => globalThis.loaded')
+    const script = `import { startPool } from '${import.meta.resolve('zmpi/pool')}'
+      const module = process.cwd() + '/module.mjs'
+      const count = async (settings) => (await startPool(module, { ranks: 1, ...settings })).tasks.count()
+      console.log(await count({ workingDirectory: '/' }))
+      process.chdir('/')
+      console.log(await count())`
+    writeFileSync(at('server.mjs'), script)
+    const words = ['--import=./imported.mjs', '-r', './required.cjs', '--import', 'package', 'server.mjs']
+    const { stdout } = await promisify(execFile)(process.execPath, words, { cwd: at('') }).finally(() =>
+      rmSync(at(''), { recursive: true }),
+    )
+    expect(stdout).to.equal('3\n3\n')
+  })
+
   it('names a compiler for a module with decorators, but not for one that throws @more', async () => {
     const module = join(directory, 'module.mts')
     const errorOf = async (source: string): Promise<string> => {
