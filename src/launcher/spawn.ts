@@ -242,7 +242,14 @@ export async function outputOf(
 
 /** As `outputOf`, but this process waits for the command. Throws instead of rejecting. */
 export function outputNow([file = '', ...words]: readonly string[], seconds: number = 5): string {
-  return execFileSync(file, words, { timeout: seconds * 1000, encoding: 'utf8', stdio: ['ignore', 'pipe', 'ignore'] })
+  // A module that the user preloads might print, too.
+  const env = { ...process.env, NODE_OPTIONS: undefined }
+  return execFileSync(file, words, {
+    env,
+    timeout: seconds * 1000,
+    encoding: 'utf8',
+    stdio: ['ignore', 'pipe', 'ignore'],
+  })
 }
 
 /** The command line that runs `words` (a script and its arguments) with this Node. */

@@ -2,6 +2,7 @@ import { expect } from 'chai'
 import { parseHostList } from '../../../src/launcher/hosts.ts'
 import { UsageError } from '../../../src/launcher/option-table.ts'
 import { gpuVariables, resolveHosts, thisMachine, type Machine } from '../../../src/launcher/machine.ts'
+import { outputNow } from '../../../src/launcher/spawn.ts'
 
 const machine: Machine = {
   name: 'box.example.org',
@@ -70,6 +71,17 @@ describe('resolveHosts', () => {
     expect(isLocal('Box.Local')).to.deep.equal([true])
     expect(isLocal('box.example.com')).to.deep.equal([false])
     expect(isLocal('box.nowhere')).to.deep.equal([false])
+  })
+
+  it('asks a Node for addresses that runs no preloaded module of the user', () => {
+    const before = process.env['NODE_OPTIONS']
+    process.env['NODE_OPTIONS'] = '--import=data:text/javascript,console.log(0)'
+    try {
+      expect(outputNow([process.execPath, '-e', 'console.log("[]")'])).to.equal('[]\n')
+    } finally {
+      if (before === undefined) delete process.env['NODE_OPTIONS']
+      else process.env['NODE_OPTIONS'] = before
+    }
   })
 
   it('takes several names of this machine as one host', () => {
