@@ -36,6 +36,8 @@ export class Observer {
   readonly #losses = new LossWatch()
   /** Ranks that report that only a message can wake them. */
   readonly #blocked = new Set<number>()
+  /** Each is called once, when a rank reports that. */
+  readonly #onBlocked: (() => void)[] = []
   #isAsking = false
   #isStopped = false
   #timer: NodeJS.Timeout | undefined
@@ -50,7 +52,18 @@ export class Observer {
     // A rank that is not blocked when it answers reports it anew when it is.
     else if (message.type === 'running' || !message.state.blocked) this.#blocked.delete(rank)
     if (message.type === 'state') this.#surveys.answered(rank, message.survey, message.state)
+    if (message.type === 'blocked') for (const resolve of this.#onBlocked.splice(0)) resolve()
     this.#consider()
+  }
+
+  /** Resolves when the rank waits for a message, and nothing else can wake it. Call it only after `stop`. */
+  async untilBlocked(rank: number): Promise<void> {
+    for (;;) {
+      while (!this.#blocked.delete(rank)) await new Promise<void>((resolve) => this.#onBlocked.push(resolve))
+      // The rank may have gone on since its report.
+      const state = (await this.#surveys.ask([rank], true, COMPUTING)).get(rank)
+      if (state?.blocked === true && state.phase === 'waiting') return
+    }
   }
 
   left(rank: number): void {

@@ -88,11 +88,15 @@ export class JobFailure {
     signals: readonly NodeJS.Signals[],
   ): Promise<void> {
     this.#escalation.left = signals
-    await within(TIME_TO_FAIL, Promise.all(suspects.map(({ gone }) => gone)))
+    const open = new Set(suspects)
+    // A rank that waits for a message goes on with its program, and does not clean up.
+    const wait = (one: RankRecord): Promise<unknown> =>
+      Promise.race([one.gone, this.observer.untilBlocked(one.rank)]).then(() => open.delete(one))
+    await within(TIME_TO_FAIL, Promise.all(suspects.map(wait)))
     // The user has not waited, and has had the ranks signalled.
     if (this.#escalation.left !== signals) return
     const origin = originOf(failure, suspects)
-    if (origin === failure) this.#late = suspects.filter(({ isRunning }) => isRunning).map(({ rank }) => rank)
+    if (origin === failure) this.#late = [...open].filter(({ isRunning }) => isRunning).map(({ rank }) => rank)
     this.first = origin
     await this.#endRanks(origin, signals)
   }

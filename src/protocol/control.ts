@@ -116,8 +116,8 @@ export type FoundAddress = AgentMessage & { readonly type: 'at' }
 /** Packets with messages, sent to or received from peers: pairs [rank of the peer, packets]. */
 export type MessageCounts = readonly (readonly [number, number])[]
 
-/** Milliseconds in which a rank that has left because of an error can clean up, and then end with that error. */
-export const TIME_TO_FAIL = 3000
+/** Milliseconds in which a rank can clean up after an error, or report it, and then end. winston takes 3 s. */
+export const TIME_TO_FAIL = 5000
 
 export interface FinalAccount {
   readonly sent: MessageCounts

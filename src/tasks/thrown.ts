@@ -6,6 +6,7 @@
 import { inspect, types } from 'node:util'
 import { readOr } from '../errors.ts'
 import { findClasses } from '../node-internals.ts'
+import { TIME_TO_FAIL } from '../protocol/control.ts'
 import { within } from '../wait-limits.ts'
 import { keepsClass, KNOWN_KEYS } from '../wire/error-fields.ts'
 import { codec, encodeRecord, packItem, unpackItem, type Item } from './values.ts'
@@ -78,9 +79,6 @@ export function describeThrown(thrown: unknown, rank: number, place: string): Th
   return { value, details, rank, place }
 }
 
-/** Milliseconds in which a listener of the program may report an uncaught error and then exit. Sentry takes up to 2 s, winston 3 s. */
-const TIME_TO_REPORT = 5000
-
 /**
  * If an error that nobody has caught ends this process, `tell` gets it in the last moment. `reviveUncaught` reads the item. Call the
  * returned function when new work begins: a listener of the program has handled the errors before that.
@@ -91,8 +89,9 @@ export function onUncaught(rank: number, tell: (item: Item) => void): () => void
   const forget = (): void => (latest = undefined)
   process.on('uncaughtExceptionMonitor', (error) => {
     latest = { error }
+    // A listener of the program may report the error first, and exit later.
     clearTimeout(timer)
-    timer = setTimeout(forget, TIME_TO_REPORT).unref()
+    timer = setTimeout(forget, TIME_TO_FAIL).unref()
   })
   process.prependListener('exit', () => {
     if (latest !== undefined) tell(packItem(describeThrown(latest.error, rank, `rank ${rank}`)))

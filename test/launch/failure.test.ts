@@ -72,12 +72,23 @@ describe('the first failure', () => {
       }
     })
 
+    it('is the earlier one at once if the rank has left by mistake, and waits for a message', async () => {
+      const cwd = mkdtempSync(join(tmpdir(), 'zmpi-test-'))
+      try {
+        const { code, stderr } = await zmpirun(['-n', '2', CLEANS_UP, 'break', '0', 'state'], { cwd })
+        expect(code).to.equal(70)
+        expect(stderr).to.include('rank 1 has left the loop after 4 steps').and.not.include('still ran')
+      } finally {
+        rmSync(cwd, { recursive: true })
+      }
+    })
+
     it('is the earlier one if that takes too long, and the report names the rank', async () => {
       const { code, stderr } = await zmpirun(['-n', '2', CLEANS_UP, 'send', '1000000'])
       expect(code).to.equal(1)
       expect(stderr)
         .to.match(/^zmpirun: rank 0 .* exited with code 1\n/m)
-        .and.include('rank 1 still ran 3 s later')
+        .and.include('rank 1 still ran 5 s later')
         .and.include('next: see whether rank 1 receives this message')
     })
   })

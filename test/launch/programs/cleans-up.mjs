@@ -20,9 +20,17 @@ const WAYS = {
 }
 
 try {
-  if (way === 'steps') {
+  if (way === 'steps' || way === 'break') {
     const { steps } = await resume(() => ({}), { directory })
-    for await (const step of steps(Infinity)) if (step === 3) check()
+    for await (const step of steps(Infinity)) {
+      if (step !== 3) continue
+      // Rank 1 has told zmpirun that it is blocked just before it leaves.
+      if (world.rank === 0) await pause(500)
+      await world.barrier()
+      if (way === 'break' && world.rank === 1) break
+      check()
+    }
+    await world.barrier()
   } else {
     const [work, leave] = WAYS[way]
     try {
