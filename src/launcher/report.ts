@@ -45,14 +45,14 @@ function remedyOfDeadlock(report: string): string {
 }
 
 /** An uncaught error, or one that the program has printed itself. */
-function isError({ lines, alreadyShown }: FailureFacts['lastWords']): boolean {
+function showsError({ lines, alreadyShown }: FailureFacts['lastWords']): boolean {
   return !alreadyShown || hasStack(lines)
 }
 
 export function failureBlock(facts: FailureFacts): string {
   const { failure, rank, others, activity, late = [], speaker = 'zmpirun' } = facts
   const { lines, alreadyShown } = facts.lastWords
-  const words = isError(facts.lastWords) ? shortenStack(lines) : trimEmpty(lines)
+  const words = showsError(facts.lastWords) ? shortenStack(lines) : trimEmpty(lines)
   const [what, next, details = []] = explain(facts, words)
   const below = [...details]
   const quoted = (alreadyShown ? shortened(words, MOST_REPEATED) : words).map((line) => `| ${line}`)
@@ -153,7 +153,7 @@ function explain(
       if (crash !== undefined) return [what, crash.next]
       if (speaker === 'zmpi') return [what, 'see what it has printed, and what its launcher says of it']
       if (signal !== undefined) return [what, adviceAfterSignal(signal)]
-      const advice = adviceAfterExit(code, words, isError(lastWords), command)
+      const advice = adviceAfterExit(code, words, showsError(lastWords), command)
       const isElsewhere = rank !== undefined && !rank.isLocal
       return [what, isElsewhere ? advice.replace(/^install it for this program/, `$& on ${rank.host}`) : advice]
     }

@@ -2,7 +2,7 @@
  * Pools for programs that are no ranks. The ranks load a module and run its exports. This process is their launcher. It replaces ranks
  * that die, that have done enough, or that run a task that was given up.
  */
-import { statSync } from 'node:fs'
+import { existsSync, statSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import * as path from 'node:path'
 import { fileURLToPath, pathToFileURL } from 'node:url'
@@ -149,7 +149,7 @@ function jobSettings(file: string, settings: Partial<LaunchSettings>): LaunchSet
   if (process.argv[1] === program)
     throw new Error(`${file} starts a pool within a pool; give the tasks a module of their own, which starts nothing`)
   const given = environment?.['NODE_OPTIONS'] ?? process.env['NODE_OPTIONS'] ?? ''
-  const loading = ownOptions(LOADING_OPTION).map((option) => withFile(option, workingDirectory))
+  const loading = ownOptions(LOADING_OPTION).map((option) => locatePreload(option, workingDirectory))
   const options = [given, ...loading.map(quote)].join(' ').trim()
   const module = pathToFileURL(file).href
   // Node 20 refuses these in NODE_OPTIONS. Other hosts may have their Node elsewhere.
@@ -192,13 +192,14 @@ const PRELOADING_OPTION = /^(--require|--import|--loader|--experimental-loader)=
 const FIRST_DIRECTORY = readOr('.', () => process.cwd())
 
 /** If ranks in this directory would not find the module that the option names, returns the option with its file. */
-function withFile(option: string, directory: string): string {
+function locatePreload(option: string, directory: string): string {
   const [, name, module] = PRELOADING_OPTION.exec(option) ?? []
   if (module === undefined) return option
   const find = (from: string): string | undefined =>
     readOr(undefined, () => createRequire(path.resolve(from, 'program.js')).resolve(module))
-  const file = find(FIRST_DIRECTORY)
-  if (file === undefined || file === find(directory)) return option
+  // A directory that only other hosts have may hold the module.
+  const file = existsSync(directory) && find(directory) === undefined ? find(FIRST_DIRECTORY) : undefined
+  if (file === undefined) return option
   return `${name}=${name === '--require' ? file : pathToFileURL(file).href}`
 }
 
