@@ -36,7 +36,7 @@ export class Observer {
   readonly #losses = new LossWatch()
   /** Ranks that report that only a message can wake them. */
   readonly #blocked = new Set<number>()
-  /** Each is called once, when a rank reports that. */
+  /** Each is called once, when a rank reports that it is blocked. */
   readonly #onBlocked: (() => void)[] = []
   #isAsking = false
   #isStopped = false

@@ -32,6 +32,16 @@ describe('failureBlock', () => {
     )
   })
 
+  it('repeats only the beginning of a long error that the program has printed', () => {
+    const frames = Array.from({ length: 30 }, (_, line) => `    at ring.ts:${line + 1}:5`)
+    const block = failureBlock({
+      ...WITHOUT,
+      failure: { kind: 'process', rank: 3, end: { code: 1, signal: undefined } },
+      lastWords: { lines: ['Error: boom', ...frames], alreadyShown: true },
+    })
+    expect(block).to.include('| Error: boom\n').and.include('| … and 19 more\n  next: see ring.ts:1\n')
+  })
+
   it('says on which host a module is missing', () => {
     const block = failureBlock({
       ...WITHOUT,
