@@ -5,8 +5,10 @@
 import { spawn } from 'node:child_process'
 import type { Socket } from 'node:net'
 import { fileURLToPath } from 'node:url'
+import { inspect } from 'node:util'
 import { isMainThread } from 'node:worker_threads'
-import { MpiError, isMpiError } from '../errors.ts'
+import { MpiError, isMpiError, readOr } from '../errors.ts'
+import { waitForWrites } from '../node-internals.ts'
 import { refuseSingleExecutable } from '../package.ts'
 import { ControlClient, type AgentMessage, type Entry } from '../protocol/control.ts'
 import type { Engine } from './engine.ts'
@@ -15,6 +17,8 @@ import { workerRefusal, type Membership } from './membership.ts'
 const PROXY = fileURLToPath(new URL('../launcher/proxy-main.js', import.meta.url))
 /** Descriptor at which the proxy finds the launcher's key-value store. */
 const PMI_FD = 4
+/** The report of a job has at most so many characters of an uncaught error. */
+const LONGEST_ERROR = 16_384
 const NO_PROXY = 'its proxy cannot be started; raise the limits of processes and descriptors (ulimit -u, ulimit -n)'
 
 /** Makes this process a member of its job. In a worker thread, it has a proxy already, and only its main thread communicates. */
@@ -35,12 +39,15 @@ export class DirectMembership implements Membership {
   #entry: Entry | MpiError | undefined
   /** As the job has ended. */
   #status = 0
+  #isDeadlocked = false
 
   /** Starts the proxy, so that the ranks find each other while their programs begin. */
   constructor(engine: Engine) {
     refuseSingleExecutable()
     const { meeting } = engine
     this.#engine = engine
+    // Else the lines that wait for a slow reader are lost if the job fails. The proxy shares stderr, and must not wait there.
+    if (process.channel === undefined) waitForWrites(process.stdout)
     const handed = meeting.kind === 'pmi' && 'fd' in meeting.at ? meeting.at.fd : undefined
     const proxy = spawn(process.execPath, [PROXY, String(process.pid)], {
       // Options of the program's Node, such as --import and --inspect, do not concern the proxy.
@@ -58,6 +65,7 @@ export class DirectMembership implements Membership {
     if (place === undefined) throw this.#refusal(message)
     this.rank = place.rank
     this.size = place.size
+    process.on('uncaughtExceptionMonitor', (error) => this.#onUncaught(error))
     process.on('exit', (code) => this.#exit(code))
   }
 
@@ -76,13 +84,23 @@ export class DirectMembership implements Membership {
     await this.#control.flush()
   }
 
-  /** The stack traces of all ranks would bury the report, which names their lines. zmpirun leaves them out, but other launchers do not. */
   afterDeadlock(): void {
-    process.on('uncaughtExceptionMonitor', (error) => {
-      const isCaught = process.listenerCount('uncaughtException') > 0 || process.hasUncaughtExceptionCaptureCallback()
-      // Node prints the trace after the last listener of `exit`.
-      if (!isCaught && isMpiError(error) && error.code === 'ERR_DEADLOCK') process.once('exit', () => process.exit())
-    })
+    this.#isDeadlocked = true
+  }
+
+  /**
+   * Node prints the error only after the last listener of `exit`. By then another rank may have ended, and the launcher may have killed
+   * this one for it. So the job's report gets the error first.
+   */
+  #onUncaught(error: unknown): void {
+    if (process.listenerCount('uncaughtException') > 0 || process.hasUncaughtExceptionCaptureCallback()) return
+    const text = readOr(undefined, () => (typeof error === 'string' ? error : inspect(error)))
+    if (text !== undefined) this.#control.sendNow({ type: 'uncaught', text: text.slice(0, LONGEST_ERROR) })
+    if (!isMpiError(error)) return
+    // All ranks get these two errors, and their stack traces would bury the report.
+    const isRefusal = error === this.#entry
+    if (isRefusal) process.stderr.write(`${String(error)} (${error.code})\n`)
+    if (isRefusal || (this.#isDeadlocked && error.code === 'ERR_DEADLOCK')) process.once('exit', () => process.exit())
   }
 
   #take(message: AgentMessage | undefined): void {
@@ -105,6 +123,8 @@ export class DirectMembership implements Membership {
       const message = this.#control.receive()
       isOver = message === undefined || (message.type === 'farewell' && this.rank !== 0)
       this.#take(message)
+      // A pool goes on without this rank. For any code but 0, the launcher would end the job or count it as failed.
+      if (message?.type === 'excused' && code !== 0) process.exitCode = 0
     }
     if (code !== 0) return
     // This process has ended well, but the job has not.

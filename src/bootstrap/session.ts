@@ -273,6 +273,7 @@ export class RankSession {
       case 'place':
       case 'entry':
       case 'refused':
+      case 'excused':
       case 'farewell':
       case 'resend':
       case 'signal':
@@ -299,7 +300,7 @@ export class RankSession {
       case 'saving':
         return this.#options.facts.onOrder(message.order)
       case 'stop':
-        return stop(message.code)
+        return message.isAtOnce === true ? process.exit(message.code) : stop(message.code)
     }
   }
 

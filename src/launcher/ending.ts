@@ -30,6 +30,8 @@ export class RankRecord {
   /** When it started or ended, by performance.now(). */
   since = performance.now()
   farewell: Farewell | undefined
+  /** The error that has ended it, if the job does not read its output. */
+  uncaught: string | undefined
   /** It uses zmpi. */
   hasSpoken = false
   /** The job goes on if this rank fails. */

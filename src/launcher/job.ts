@@ -3,7 +3,7 @@
  * them at the first failure. The job itself uses no processes and no sockets.
  */
 import type { Readable, Writable } from 'node:stream'
-import type { AgentMessage, FoundAddress, RankMessage, StateRequest } from '../protocol/control.ts'
+import type { AgentMessage, RankMessage, StateRequest } from '../protocol/control.ts'
 import type { EndingSignal } from '../protocol/saving.ts'
 import type { Batch } from '../insight/record.ts'
 import type { Logger } from '../logger.ts'
@@ -17,6 +17,7 @@ import type { LaunchOptions } from './options.ts'
 import type { BrokenOutput, Output } from './output.ts'
 import { describeDeath, describeEnd, jobError, nameRank } from './report.ts'
 import { leftoversWarning, unawaitedWarnings, type Speaker } from './report.ts'
+import { Roster } from './roster.ts'
 import { StdinForwarder } from './stdin.ts'
 import { JobFailure, SignalEscalation } from './verdict.ts'
 
@@ -182,6 +183,13 @@ export class Job {
     return this.#failure.first
   }
 
+  /** Resolves when the failure is reported, or at once if there is none. It does not wait for the output of ranks. */
+  async untilReported(): Promise<void> {
+    await this.#failure.observed
+    this.#failure.report()
+    await this.#request.output.drained()
+  }
+
   report(): void {
     void this.#failure.observer
       // Ranks that keep state handle SIGINT themselves, so Node prints no stack for it.
@@ -299,6 +307,9 @@ export class Job {
       case 'rank':
       case 'resent':
       case 'exit':
+        return
+      case 'uncaught':
+        record.uncaught = message.text
         return
       case 'open':
         return this.#roster.open(rank, message.address, message.host)
@@ -536,59 +547,4 @@ export class Job {
 /** The command by which a user sends a signal to a rank. */
 function killCommand({ isLocal, host, pid }: RankRecord, signal: string): string {
   return `${isLocal ? '' : `ssh ${host} `}kill -${signal} ${pid}`
-}
-
-type Gone = AgentMessage & { readonly type: 'gone' }
-
-export interface RankDeparture extends Pick<Gone, 'how' | 'detail'> {
-  /** Number of messages that it has sent to each peer, if known. */
-  readonly sent: ReadonlyMap<number, number> | undefined
-}
-
-/** Tells ranks where the others are, and which have left. A rank that has never sent a message would not read any. */
-export class Roster {
-  readonly #tell: (rank: number, message: AgentMessage) => void
-  readonly #addresses = new Map<number, FoundAddress>()
-  readonly #departed = new Map<number, RankDeparture>()
-  readonly #speakers = new Set<number>()
-  /** For each rank whose address is not known: the ranks that have asked for it. */
-  readonly #asking = new Map<number, Set<number>>()
-
-  constructor(tell: (rank: number, message: AgentMessage) => void) {
-    this.#tell = tell
-  }
-
-  /** `rank` has sent a message, so it learns which ranks have left, and which leave from now on. */
-  greet(rank: number): void {
-    if (this.#speakers.has(rank)) return
-    this.#speakers.add(rank)
-    for (const [other, departure] of this.#departed) this.#tell(rank, goodbyeOf(other, departure, rank))
-  }
-
-  open(rank: number, address: string, host: string): void {
-    const at: FoundAddress = { type: 'at', rank, address, host }
-    this.#addresses.set(rank, at)
-    for (const asker of this.#asking.get(rank) ?? []) this.#tell(asker, at)
-    this.#asking.delete(rank)
-  }
-
-  where(asker: number, ranks: readonly number[]): void {
-    for (const rank of ranks) {
-      const at = this.#addresses.get(rank)
-      if (at !== undefined) this.#tell(asker, at)
-      else if (!this.#departed.has(rank)) this.#asking.set(rank, (this.#asking.get(rank) ?? new Set()).add(asker))
-    }
-  }
-
-  depart(rank: number, departure: RankDeparture): void {
-    this.#departed.set(rank, departure)
-    this.#speakers.delete(rank)
-    this.#addresses.delete(rank)
-    this.#asking.delete(rank)
-    for (const other of this.#speakers) this.#tell(other, goodbyeOf(rank, departure, other))
-  }
-}
-
-function goodbyeOf(rank: number, { how, detail, sent }: RankDeparture, addressee: number): Gone {
-  return { type: 'gone', rank, how, detail, sent: sent === undefined ? undefined : (sent.get(addressee) ?? 0) }
 }

@@ -98,6 +98,7 @@ class AdoptedRank {
   }
 
   async #obeyAll(coordinator: LauncherConnection, onEntry: () => void): Promise<void> {
+    let chance: Promise<unknown> = Promise.resolve()
     for (;;) {
       const { message } = await coordinator.receive()
       switch (message.type) {
@@ -116,11 +117,11 @@ class AdoptedRank {
           process.stderr.write(`zmpi: ${message.text}\n`)
           break
         case 'tell':
+          if (message.messages.some(({ type }) => type === 'stop')) chance = pause(CHANCE)
           this.tell(...message.messages)
           break
         case 'signal':
-          if (message.signal === 'SIGKILL') this.kill(message.signal)
-          else setTimeout(() => this.kill(message.signal), CHANCE).unref()
+          void chance.then(() => this.kill(message.signal))
           break
         default:
       }

@@ -49,6 +49,10 @@ function showsError({ lines, alreadyShown }: FailureFacts['lastWords']): boolean
   return !alreadyShown || hasStack(lines)
 }
 
+export function wordsOfUncaught(text: string): FailureFacts['lastWords'] {
+  return { lines: text.split('\n'), alreadyShown: false }
+}
+
 export function failureBlock(facts: FailureFacts): string {
   const { failure, rank, others, activity, late = [], speaker = 'zmpirun' } = facts
   const { lines, alreadyShown } = facts.lastWords
@@ -151,9 +155,10 @@ function explain(
       const what = describeDeath(failure.end, words)
       const crash = crashOf(failure.end, words)
       if (crash !== undefined) return [what, crash.next]
-      if (speaker === 'zmpi') return [what, 'see what it has printed, and what its launcher says of it']
       if (signal !== undefined) return [what, adviceAfterSignal(signal)]
       const advice = adviceAfterExit(code, words, showsError(lastWords), command)
+      if (speaker === 'zmpi' && (words.length === 0 || NEEDS_ZMPIRUN.test(advice)))
+        return [what, 'see what it has printed, and what its launcher says of it']
       const isElsewhere = rank !== undefined && !rank.isLocal
       return [what, isElsewhere ? advice.replace(/^install it for this program/, `$& on ${rank.host}`) : advice]
     }
@@ -229,6 +234,8 @@ function explain(
   }
 }
 
+/** Advice that names zmpirun or an option does not help under another launcher. */
+const NEEDS_ZMPIRUN = /zmpirun|(?:^|[ (])--?[a-z]/
 const REPORT_IT = 'run it again with --verbose; if it stays, report it with this text'
 const AWAIT_SENDS = 'await the sends, or finalize(), before process.exit; or let the script end by itself'
 

@@ -11,7 +11,7 @@ import { within } from '../wait-limits.ts'
 import { Observer, type ObserverOptions } from './diagnosis.ts'
 import { originOf, suspectsOf, type FailureCause, type RankRecord } from './ending.ts'
 import type { Output } from './output.ts'
-import { failureBlock, type Speaker } from './report.ts'
+import { failureBlock, wordsOfUncaught, type Speaker } from './report.ts'
 
 interface JobFailureOptions extends Pick<ObserverOptions, 'records' | 'post' | 'silence'> {
   readonly output: Output
@@ -164,7 +164,7 @@ export class JobFailure {
     if (failure.kind === 'interrupted' || failure.kind === 'moved' || isBroken) return
     const { records, output, speaker } = this.#options
     const rank = 'rank' in failure ? records[failure.rank] : undefined
-    const lastWords = output.lastWords(rank?.rank)
+    const lastWords = rank?.uncaught === undefined ? output.lastWords(rank?.rank) : wordsOfUncaught(rank.uncaught)
     const facts = {
       failure,
       rank,

@@ -47,6 +47,8 @@ export type RankMessage =
   | { readonly type: 'blocked' }
   /** I was wrong, or something has happened since. */
   | { readonly type: 'running' }
+  /** This error ends my process. Only of ranks whose output the launcher does not read. */
+  | { readonly type: 'uncaught'; readonly text: string }
   /** My process ends with this code. Only of ranks that are not their agent's children. */
   | { readonly type: 'exit'; readonly code: number }
   | { readonly type: 'state'; readonly survey: number; readonly state: RankState }
@@ -104,10 +106,12 @@ export type AgentMessage =
   | { readonly type: 'entry'; readonly entry: Entry }
   /** You cannot become a member. */
   | { readonly type: 'refused'; readonly reason: string }
+  /** Your end has not failed the job, whatever your exit code is. */
+  | { readonly type: 'excused' }
   /** I have heard that you end. */
   | { readonly type: 'farewell' }
-  /** The job has ended early: end with this code. */
-  | { readonly type: 'stop'; readonly code: number }
+  /** The job has ended early: end with this code. `isAtOnce`: even if your program listens to SIGTERM. */
+  | { readonly type: 'stop'; readonly code: number; readonly isAtOnce?: boolean }
   /** No rank can ever go on: operations fail. */
   | { readonly type: 'deadlock'; readonly text: string }
 

@@ -256,7 +256,7 @@ class ResumedLoop {
       while (this.#step >= this.#limit) {
         const step = this.#step
         const order = this.#ask(this.#begin() ?? { kind: 'here', step })
-        const next = await this.#session.untilSettled(`all ranks stand before step ${step}`, new Error(), order)
+        const next = await this.#session.untilSettled(`steps() before step ${step}`, new Error(), order)
         if (next.kind === 'until' && next.step === undefined && step >= this.#count) return await this.#leave(false)
       }
       if (isSlow) this.#report({ kind: 'slow', step: this.#step })

@@ -21,17 +21,23 @@ export interface Ended {
   readonly stderr: string
 }
 
-/** Runs commands at once, each with its variables, to their end. Rejects when something is left of them. */
+/**
+ * Runs commands at once, each with its variables, to their end. Rejects when something is left of them.
+ * @param isStrict if one fails, all their processes are killed at once, as by `srun --kill-on-bad-exit`
+ */
 export async function together(
   commands: readonly (readonly string[])[],
   environments: readonly Readonly<Record<string, string>>[],
+  isStrict = false,
 ): Promise<Ended[]> {
   const directory = mkdtempSync(join(tmpdir(), 'zt-'))
   const mark = randomBytes(8).toString('hex')
   const own = Object.entries(process.env).filter(([name]) => !/^(ZMPI_(?!TEST_)|PMI_|SLURM_|OMPI_)/.test(name))
   const common = { ...Object.fromEntries(own), TMPDIR: directory, [MARK]: mark }
   const ended = await Promise.all(
-    commands.map((words, index) => run(words, mark, { ...common, ...environments[index % environments.length] })),
+    commands.map((words, index) =>
+      run(words, mark, { ...common, ...environments[index % environments.length] }, isStrict),
+    ),
   )
   const left = await leftovers(mark, directory)
   killAll(mark)
@@ -45,10 +51,12 @@ export function asRanks(
   size: number,
   words: readonly string[],
   variables: (rank: number) => Readonly<Record<string, string>>,
+  isStrict = false,
 ): Promise<Ended[]> {
   return together(
     Array.from({ length: size }, () => [process.execPath, ...words]),
     Array.from({ length: size }, (_, rank) => variables(rank)),
+    isStrict,
   )
 }
 
@@ -56,11 +64,13 @@ async function run(
   [file = '', ...words]: readonly string[],
   mark: string,
   environment: NodeJS.ProcessEnv,
+  isStrict: boolean,
 ): Promise<Ended> {
   const child = spawn(file, words, { env: environment, stdio: ['ignore', 'pipe', 'pipe'] })
   const output = { stdout: '', stderr: '' }
   for (const name of ['stdout', 'stderr'] as const)
     child[name].setEncoding('utf8').on('data', (text: string) => (output[name] += text))
+  if (isStrict) child.once('exit', (status) => status !== 0 && killAll(mark))
   const timer = setTimeout(() => killAll(mark), LIMIT)
   const code = await new Promise<number | null>((resolve) => child.once('close', (status) => resolve(status)))
   clearTimeout(timer)

@@ -64,6 +64,54 @@ describe('ranks that know each other by variables @more', function () {
     expect(ended[0]?.stderr).to.match(/^zmpi: rank 2 on \S+ \(pid \d+\) exited with code 3\n/)
   })
 
+  describe('under a launcher that kills all as soon as one has failed', () => {
+    const strictly = (size: number, words: readonly string[]) =>
+      asRanks(size, words, (rank) => ({ ...torchrun(rank), ...SECRET }), true)
+    const reportOf = (rank: number): RegExp =>
+      new RegExp(
+        `^zmpi: rank ${rank} on .* exited with code 1\\n  its last words:\\n  \\| Error: the pump is dry\\n` +
+          `  \\| +at check [^]*  next: see /.*throws.mjs:8\\n`,
+        'm',
+      )
+
+    for (const when of ['busy', 'cleanup'])
+      for (const rank of [0, 1])
+        it(`report the error of rank ${rank}: ${when}`, async () => {
+          const [first] = await strictly(3, [program('throws.mjs'), when, String(rank)])
+          expect(first?.stderr).to.match(reportOf(rank))
+        })
+
+    it('report the error of a rank before all have come', async () => {
+      // The other ranks are never started.
+      const [first] = await strictly(1, [program('throws.mjs'), 'early', '0'])
+      expect(first?.stderr).to.match(reportOf(0))
+    })
+
+    for (const how of ['exit', 'throw'])
+      it(`go on without the rank of a pool that ends by ${how}`, async () => {
+        const ended = await strictly(3, [program('loses-rank.mjs'), how])
+        expect(ended.map(({ code }) => code)).to.deep.equal([0, 0, 0])
+        expect(ended[0]?.stdout).to.equal('49\n')
+        expect(ended[0]?.stderr).to.match(/^zmpi: rank [12] on .* exited with code [13]; the job goes on without it\n/)
+      })
+  })
+
+  it('all end with the code of the one that fails in a step of a loop that keeps state', async () => {
+    const directory = mkdtempSync(join(tmpdir(), 'zt-'))
+    const words = [program('cleans-up.mjs', 'launch'), 'steps', '0', directory]
+    const ended = await asRanks(3, words, (rank) => ({ ...torchrun(rank), ...SECRET }))
+    const saved = readdirSync(directory).filter((name) => name.endsWith('.complete'))
+    rmSync(directory, { recursive: true })
+    expect(ended.map(({ code }) => code)).to.deep.equal([1, 1, 1])
+    // Only the state before the first step.
+    expect(saved).to.have.length(1)
+  })
+
+  it('lose nothing that they have printed before the job fails', async () => {
+    const ended = await asRanks(3, [program('prints-much.mjs')], (rank) => ({ ...torchrun(rank), ...SECRET }))
+    expect(ended[1]?.stdout.length).to.equal(2 ** 24)
+  })
+
   it('go on after a signal to all their processes, if they listen to it', async () => {
     const words = ['setsid', '--wait', process.execPath, program('warned.mjs')]
     const ended = await together(
@@ -140,6 +188,7 @@ describe('ranks that know each other by variables @more', function () {
     for (const { code, stderr } of absent) {
       expect(code).to.equal(1)
       expect(stderr).to.include('ERR_LAUNCH').and.include('of 3 ranks these have not come within 12 s: 2')
+      expect(stderr).not.to.match(/^ +at /m)
     }
     // Those who wait see that the job is alive.
     expect(absent[0]?.stderr).to.match(

@@ -2,6 +2,7 @@
 import { expect } from 'chai'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
+import { program as directProgram } from '../direct/launched.ts'
 import { describeSlurm, program } from './rig.ts'
 import { expectLines, WHOLE_SUITE } from './whole-suite.ts'
 
@@ -30,6 +31,14 @@ describeSlurm('three hosts, without zmpirun', (rig) => {
       for (const { lines } of WHOLE_SUITE) expectLines(job.stdout, lines)
       expect(await rig.hosts.leftovers()).to.deep.equal([])
     })
+
+  it('report the error of rank 0, although srun kills it when another rank has ended', async () => {
+    const srun = ['srun', '-Q', '--mpi=pmi2', '--kill-on-bad-exit', ...THREE]
+    const job = rig.command([...srun, NODE, directProgram('throws.mjs'), 'busy', '0'])
+    expect(await job.ended, job.stderr).not.to.equal(0)
+    expect(job.stderr).to.match(/^0: zmpi: rank 0 on h1 .*\n.*\n0:   \| Error: the pump is dry$/m)
+    expect(await rig.hosts.leftovers()).to.deep.equal([])
+  })
 
   for (const [title, mpi, environment] of [
     ['PMI', '--mpi=pmi2', {}],

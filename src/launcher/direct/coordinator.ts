@@ -22,7 +22,7 @@ import { Output } from '../output.ts'
 import { anyPort, hostOf } from '../remote/addresses.ts'
 import { AgentConnections, type Listener } from '../remote/connection.ts'
 import { RemoteHost } from '../remote/remote-host.ts'
-import { describeEnd, jobError } from '../report.ts'
+import { describeEnd, failureBlock, jobError, wordsOfUncaught } from '../report.ts'
 import type { Rendezvous } from './rendezvous.ts'
 
 /** Milliseconds in which ranks that come too late are told why there is no job. */
@@ -99,6 +99,7 @@ export class Coordinator {
     let status = 1
     if (reason === '') status = await this.#runJob()
     else {
+      this.#reportEarlyError()
       for (const rank of this.#connectionOf.keys()) this.#tell(rank, { type: 'refused', reason })
       await this.#concluded(LATE)
     }
@@ -153,11 +154,11 @@ export class Coordinator {
   #createAgent(ranks: readonly RankStart[], entries: readonly Entry[], events: AgentEvents): Agent {
     const remaining = new Set(ranks.keys())
     let isExplained = this.#options.hasLogForEachHost !== true
-    // A proxy is dismissed with its rank, because the launcher that has started the rank may wait for both.
+    let isEnding = false
     const onGone = (rank: number): void => {
       remaining.delete(rank)
       events.onGone(rank)
-      void this.#proxies[rank]?.close()
+      void this.#dismiss(rank)
     }
     const common = { login: [], lease: this.#options.lease, events: { ...events, onGone } }
     const proxies = ranks.map(
@@ -177,14 +178,26 @@ export class Coordinator {
       },
       signal: (signal) => {
         if (!isExplained) isExplained = this.#explainEnd(remaining)
+        const stop = { type: 'stop', code: this.#running?.status ?? 1, isAtOnce: signal === 'SIGKILL' } as const
         for (const [rank, proxy] of proxies.entries()) {
-          // A rank that can end by itself does so with the code of the job.
-          if (signal !== 'SIGKILL') proxy.tell(rank, [{ type: 'stop', code: this.#running?.status ?? 1 }])
+          // A rank that can end by itself does so with the code of the job, unless it has had its time for that.
+          if (signal !== 'SIGKILL' || !isEnding) proxy.tell(rank, [stop])
           proxy.signal(signal)
         }
+        isEnding = true
       },
       close: () => Promise.all(proxies.map((proxy) => proxy.close())).then(() => {}),
     }
+  }
+
+  /**
+   * Lets a rank exit, and its proxy with it, because the launcher may wait for both. If the rank has failed, the launcher may then kill all
+   * others at once. So the report comes first.
+   */
+  async #dismiss(rank: number): Promise<void> {
+    await this.#running?.untilReported()
+    if (this.#running?.failure === undefined) this.#proxies[rank]?.tell(rank, [{ type: 'excused' }])
+    await this.#proxies[rank]?.close()
   }
 
   /**
@@ -247,6 +260,21 @@ export class Coordinator {
     const { pid, host } = this.#registration.get(rank) ?? {}
     this.#conclude(`rank ${rank} on ${host?.name} (pid ${pid}) ${how} before all ranks had come`)
     this.#sharing.giveUp()
+  }
+
+  /** Reports the first rank that an uncaught error has ended before the job could run. */
+  #reportEarlyError(): void {
+    const errors = new Map<number, string>()
+    for (const [rank, report] of this.#early) {
+      if (report?.type === 'said' && report.message.type === 'uncaught') errors.set(rank, report.message.text)
+      const error = errors.get(rank)
+      if (report?.type !== 'ended' || error === undefined) continue
+      const { pid, host } = this.#registration.get(rank) ?? {}
+      const failure = { kind: 'process', rank, end: { code: report.code, signal: undefined } } as const
+      const failed = { rank, host: host?.name ?? '', pid, isLocal: false, command: '' }
+      const facts = { failure, rank: failed, lastWords: wordsOfUncaught(error), others: 0, activity: [] }
+      return void process.stderr.write(failureBlock({ ...facts, speaker: 'zmpi' }))
+    }
   }
 
   async #register(connection: string, registrant: Registrant): Promise<void> {

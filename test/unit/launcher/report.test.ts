@@ -42,6 +42,21 @@ describe('failureBlock', () => {
     expect(block).to.include('| Error: boom\n').and.include('| … and 19 more\n  next: see ring.ts:1\n')
   })
 
+  for (const [error, next] of [
+    ["Error: Cannot find package 'sharp' imported from /a.ts", 'install it for this program on h2: npm install sharp'],
+    ["Error: ENOENT: no such file or directory, open 'in.csv'", 'see what it has printed'],
+    ['MpiError: rank 2 was killed by SIGABRT because its heap was full', 'see what it has printed'],
+  ] as const)
+    it(`gives no advice that needs zmpirun under another launcher: ${error}`, () => {
+      const block = failureBlock({
+        ...WITHOUT,
+        speaker: 'zmpi',
+        failure: { kind: 'process', rank: 3, end: { code: 1, signal: undefined } },
+        lastWords: { lines: [error], alreadyShown: false },
+      })
+      expect(block).to.include(`  | ${error}\n  next: ${next}`)
+    })
+
   it('says on which host a module is missing', () => {
     const block = failureBlock({
       ...WITHOUT,

@@ -1,6 +1,6 @@
 import { expect } from 'chai'
 import type { AgentMessage } from '../../../src/protocol/control.ts'
-import { Roster } from '../../../src/launcher/job.ts'
+import { Roster } from '../../../src/launcher/roster.ts'
 
 describe('Roster', () => {
   let said: [number, AgentMessage][]

@@ -1,0 +1,18 @@
+// A task ends its rank, and the pool runs it again on another rank.   loses-rank.mjs exit|throw
+import { world } from 'zmpi'
+import { pool } from 'zmpi/pool'
+import { counter } from 'zmpi/shared'
+
+const calls = await counter()
+
+async function square(number) {
+  if ((await calls.add()) > 0) return number * number
+  if (process.argv[2] === 'exit') process.exit(3)
+  setImmediate(() => {
+    throw new Error(`nobody catches this on rank ${world.rank}`)
+  })
+  await new Promise(() => {})
+}
+
+const remotes = await pool({ square }, { retries: 1 })
+console.log(await remotes.square(7))
