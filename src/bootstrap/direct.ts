@@ -119,14 +119,16 @@ export class DirectMembership implements Membership {
   /** Waits until the others know, because the launcher may take the proxy away with this process. Rank 0 waits for the end of the job. */
   #exit(code: number): void {
     this.#control.sendNow({ type: 'exit', code })
+    let isExcused = false
     for (let isOver = false; !isOver;) {
       const message = this.#control.receive()
       isOver = message === undefined || (message.type === 'farewell' && this.rank !== 0)
       this.#take(message)
-      // A pool goes on without this rank. For any code but 0, the launcher would end the job or count it as failed.
-      if (message?.type === 'excused' && code !== 0) process.exitCode = 0
+      isExcused ||= message?.type === 'excused'
     }
-    if (code !== 0) return
+    if (code !== 0 && !isExcused) return
+    // The job has gone on without this rank. For any code but 0, the launcher would end the job or count it as failed.
+    if (code !== 0) process.exitCode = 0
     // This process has ended well, but the job has not.
     if (Number(process.exitCode ?? 0) === 0) process.exitCode = this.#entry instanceof MpiError ? 1 : this.#status
     if (this.#entry instanceof MpiError) process.stderr.write(`zmpi: ${this.#entry.message}\n`)
