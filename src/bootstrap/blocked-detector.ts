@@ -89,6 +89,8 @@ export class BlockedDetector {
     const ends = isEnding() || (endpoint.isBusy && !isWaiting && resources.length === 0)
     const state: RankState = {
       phase: ends ? 'ending' : isWaiting ? 'waiting' : 'elsewhere',
+      isFinalizing: isEnding(),
+      exitCode: Number(process.exitCode ?? 0),
       blocked,
       progress,
       seconds: progress === this.#progress ? (performance.now() - this.#since) / 1000 : 0,

@@ -6,10 +6,11 @@ import { readFileSync, readdirSync } from 'node:fs'
 import { hostname } from 'node:os'
 import { MpiError, readOr } from '../errors.ts'
 import { Endpoint } from '../p2p/endpoint.ts'
-import { describeWaiting, CHANGES, type CallSite } from '../p2p/operation.ts'
+import { describeWaiting, missedWithin, CHANGES, type CallSite } from '../p2p/operation.ts'
 import { PostedReceive } from '../p2p/receive.ts'
 import type { Limits } from '../p2p/waits.ts'
 import type { AgentMessage, ControlClient, Entry, RankMessage, Unreceived } from '../protocol/control.ts'
+import { TIME_TO_FAIL } from '../protocol/control.ts'
 import type { SavingOrder } from '../protocol/saving.ts'
 import type { Receiver, Transport } from '../transport/transport.ts'
 import { ANY_SOURCE, ANY_TAG } from '../wire/types.ts'
@@ -348,6 +349,8 @@ export class RankSession {
     if (this.#requested > 0) this.#control?.send({ type: 'request', number: -1, content: { name: '' } })
     let failure: unknown = undefined
     if (endpoint !== undefined) {
+      // Sends that fail from now on are not why this rank leaves.
+      const missed = missedWithin(TIME_TO_FAIL)
       const ending = endpoint.finish().then(
         () => undefined,
         (error: unknown) => error,
@@ -358,7 +361,7 @@ export class RankSession {
       if (untold !== undefined) this.#control?.send({ type: 'disagreement', reason: untold })
       this.#options.facts.atLast()
       const farewell = finalAccountOf(endpoint, (context) => this.#nameOf(context))
-      this.#control?.send({ type: 'ended', ...farewell, unawaited: endpoint.sites.unawaited })
+      this.#control?.send({ type: 'ended', ...farewell, missed, unawaited: endpoint.sites.unawaited })
       this.#detector?.stop()
       this.#endpoint = undefined
       this.#isClosed = true

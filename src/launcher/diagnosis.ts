@@ -354,11 +354,19 @@ function misfits(states: States): string[] {
     state.operations.map((operation) => ({ rank, state, operation })),
   )
   return [
+    ...failedBefore(states),
     ...differentCalls(waits),
     ...waits.flatMap((wait) => nearlyMatched(wait) ?? []),
     ...waits.flatMap((wait) => notReceived(wait) ?? []),
     ...new Set(waits.flatMap((wait) => notCalled(wait, states) ?? [])),
   ]
+}
+
+/** A program that has caught its error and only sets its exit code does not end while one of its operations waits. */
+function failedBefore(states: States): string[] {
+  const [rank, { exitCode = 0 } = {}] = [...states].find(([, state]) => (state.exitCode ?? 0) !== 0) ?? []
+  if (rank === undefined) return []
+  return [`rank ${rank} has set process.exitCode to ${exitCode}: if it has failed, let it call process.exit()`]
 }
 
 /** Ranks call a collective differently, and none of them gets a message by which it would find out: two roots that gather. */
@@ -401,7 +409,9 @@ function nearlyMatched({ rank, state: { unreceived }, operation }: Wait): string
 function notReceived({ rank, state, operation: { kind, peers, tag, communicator } }: Wait): string | undefined {
   const [peer] = peers
   if (kind !== 'send' || peer === undefined || state.phase !== 'ending') return undefined
-  return `rank ${rank} has nothing left to do, but rank ${peer} does not receive what it has sent with tag ${tag} on ${communicator}`
+  const problem = `rank ${peer} does not receive what it has sent with tag ${tag} on ${communicator}`
+  if (state.isFinalizing !== true) return `rank ${rank} has nothing left to do, but ${problem}`
+  return `rank ${rank} waits in finalize(), but ${problem}; in a finally block, that wait may hide an error`
 }
 
 function notCalled({ operation }: Wait, states: States): string | undefined {
@@ -413,15 +423,17 @@ function notCalled({ operation }: Wait, states: States): string | undefined {
   return `${ranksText(missing)} ${missing.length === 1 ? 'has' : 'have'} not called ${placed(operation)}${where}`
 }
 
-/** Ranks wait for an item or a lock. */
+/** Ranks wait for an item or a lock, or until the others have ended a function or a step. */
 function unchanged(states: States): string[] | undefined {
   const waits = [...states.values()].flatMap(({ operations }) => operations.filter(({ kind }) => kind === 'change'))
   if (waits.some(({ operation }) => operation.startsWith('acquire')))
     return ['the rank that has the lock waits itself: give the lock back before it waits']
   if (waits.some(({ operation }) => operation === 'the end of run()'))
     return ['some ranks have ended the function of a session, and others wait for messages that they have not sent']
+  if (waits.some(({ operation }) => !operation.startsWith('steps()')))
+    return ['nobody is left who could put an item: call put() before, or end() on every rank when nothing more comes']
   if (waits.length === 0) return undefined
-  return ['nobody is left who could put an item: call put() before, or end() on every rank when nothing more comes']
+  return ['some ranks have ended their step, and others wait in theirs for messages that have not been sent']
 }
 
 function circular(states: States, ended: readonly number[]): string[] {

@@ -114,7 +114,7 @@ export type FailureCause =
   | { readonly kind: 'output'; readonly where: string; readonly error: NodeJS.ErrnoException }
 
 /**
- * The running ranks that may have caused a failure by leaving, the earliest cause first. An error also makes a rank leave its loop of
+ * The other ranks that may have caused a failure by leaving, the earliest cause first. An error also makes a rank leave its loop of
  * steps, or call `finalize` or `free` in a `finally` block. Then the job can fail before that rank does.
  */
 export function suspectsOf(failure: FailureCause, records: readonly RankRecord[]): RankRecord[] {
@@ -124,16 +124,20 @@ export function suspectsOf(failure: FailureCause, records: readonly RankRecord[]
   if (failure.kind === 'deadlock') for (const record of records) if (record.hasLeft) suspects.add(record)
   // The loop also reaches the ranks that it adds.
   for (const suspect of suspects) for (const rank of suspect?.farewell?.missed ?? []) suspects.add(records[rank])
-  return [...suspects].toReversed().filter((one): one is RankRecord => one?.isRunning === true && !one.isExpendable)
+  if (failure.kind === 'process') suspects.delete(records[failure.rank])
+  const mayFail = (one: RankRecord | undefined): one is RankRecord =>
+    one?.pid !== undefined && one.end?.code !== 0 && !one.isExpendable
+  return [...suspects].toReversed().filter(mayFail)
 }
 
 /** The failure of the first suspect that has failed by itself. Without one, the failure stands. */
 export function originOf(failure: FailureCause, suspects: readonly RankRecord[]): FailureCause {
-  for (const { rank, end, farewell } of suspects) {
-    const isConsequence = failure.kind === 'process' && farewell?.missed?.includes(failure.rank) === true
-    if (end !== undefined && end.code !== 0 && !isConsequence) return { kind: 'process', rank, end }
-  }
-  return failure
+  const failed = suspects.filter(({ end }) => end !== undefined)
+  const hasMissed = ({ rank, farewell }: RankRecord, other: number): boolean =>
+    other !== rank && farewell?.missed?.includes(other) === true
+  const earlier = failed.filter((one) => failure.kind !== 'process' || !hasMissed(one, failure.rank))
+  const { rank, end } = earlier.find((one) => !failed.some((other) => hasMissed(one, other.rank))) ?? earlier[0] ?? {}
+  return rank === undefined || end === undefined ? failure : { kind: 'process', rank, end }
 }
 
 export interface Loss {

@@ -75,28 +75,29 @@ export class JobFailure {
     if (this.first !== undefined && !(this.#isMoving && failure.kind === 'interrupted')) return
     this.first = failure
     this.observer.stop()
-    const suspects = suspectsOf(failure, this.#options.records)
-    this.observed =
-      suspects.length === 0 ? this.#endRanks(failure, signals) : this.#awaitSuspects(failure, suspects, signals)
+    const mustWait = suspectsOf(failure, this.#options.records).length > 0
+    this.observed = mustWait ? this.#awaitSuspects(failure, signals) : this.#endRanks(failure, signals)
     if (!('rank' in failure)) void this.observed.then(() => this.report())
   }
 
   /** If one of the suspects fails by itself, that is the first failure. A signal would end it before it shows its error. */
-  async #awaitSuspects(
-    failure: FailureCause,
-    suspects: readonly RankRecord[],
-    signals: readonly NodeJS.Signals[],
-  ): Promise<void> {
+  async #awaitSuspects(failure: FailureCause, signals: readonly NodeJS.Signals[]): Promise<void> {
+    const { records } = this.#options
     this.#escalation.left = signals
-    const open = new Set(suspects)
+    const cleared = new Set<RankRecord>()
+    const open = (cause: FailureCause): RankRecord[] => suspectsOf(cause, records).filter((one) => !cleared.has(one))
     // A rank that waits for a message goes on with its program, and does not clean up.
     const wait = (one: RankRecord): Promise<unknown> =>
-      Promise.race([one.gone, this.observer.untilBlocked(one.rank)]).then(() => open.delete(one))
-    await within(TIME_TO_FAIL, Promise.all(suspects.map(wait)))
+      Promise.race([one.gone, this.observer.untilBlocked(one.rank)]).then(() => cleared.add(one))
+    // A suspect that ends may name further ones.
+    const waitForAll = async (): Promise<void> => {
+      while (open(failure).length > 0) await Promise.all(open(failure).map(wait))
+    }
+    await within(TIME_TO_FAIL, waitForAll())
     // The user has not waited, and has had the ranks signalled.
     if (this.#escalation.left !== signals) return
-    const origin = originOf(failure, suspects)
-    if (origin === failure) this.#late = [...open].filter(({ isRunning }) => isRunning).map(({ rank }) => rank)
+    const origin = originOf(failure, suspectsOf(failure, records))
+    this.#late = open(origin).flatMap(({ rank, isRunning }) => (isRunning ? [rank] : []))
     this.first = origin
     await this.#endRanks(origin, signals)
   }

@@ -17,6 +17,8 @@ export interface Scope {
   readonly processes: readonly number[]
   /** Rank in the communicator of the process with this world rank. */
   rankOf(process: number): number
+  /** This rank has freed it. */
+  readonly isFreed?: boolean
 }
 
 export function callFacts(operation: string, { rank, name }: Scope): MpiErrorFacts {
@@ -352,7 +354,8 @@ function unreceivedError(send: DescribedSend, code: MpiErrorCode, why: string, s
   const { operation, scope, peer, tag } = send
   const rank = scope.rankOf(peer.rank)
   const text = `${describeSend(send, site)}: rank ${rank} ${why}`
-  noteMissed([peer.rank])
+  // This rank has left before the receiver.
+  if (scope.isFreed !== true) noteMissed([peer.rank])
   return new MpiError(code, text, { ...callFacts(operation, scope), peer: rank, tag })
 }
 

@@ -263,6 +263,10 @@ export function encodeLine(
 export interface RankState {
   /** `ending`: the script has ended, and others have not yet taken what it sent. `elsewhere`: the program is busy with something else. */
   readonly phase: 'waiting' | 'ending' | 'elsewhere'
+  /** Its program has called `finalize`. */
+  readonly isFinalizing?: boolean
+  /** Its program has set `process.exitCode` to this, unless it is 0. */
+  readonly exitCode?: number
   /** Nothing but a message can wake it. */
   readonly blocked: boolean
   /** Grows with every packet and operation: while it stays the same, nothing has happened. */

@@ -1,6 +1,6 @@
 import { expect } from 'chai'
 import { Random } from '../support/random.ts'
-import { runCareless, runSession, runSurvivors } from './collective-jobs.ts'
+import { runCareless, runSession, runSurvivors, runThrower } from './collective-jobs.ts'
 import { generate } from './generate.ts'
 import { MEMORY_LENGTHS, runOverMemory } from './over-memory.ts'
 import { PROCESS_LENGTHS, runOverProcesses } from './over-processes.ts'
@@ -74,5 +74,15 @@ describe('a session goes on after errors at random moments @more', function () {
   for (let seed = 1; seed <= 3; seed++)
     it(`with the calls of seed ${seed}`, async () => {
       expect(await runSession(seed), `npm run chaos -- --over session --seed ${seed}`).to.equal(undefined)
+    })
+})
+
+describe('a job reports the rank that throws during random calls @more', function () {
+  this.timeout(120_000)
+
+  // With 2 and 15, an unfinished operation keeps that rank from ending.
+  for (const seed of [2, 15, 285])
+    it(`with the calls of seed ${seed}`, async () => {
+      expect(await runThrower(seed), `npm run chaos -- --over thrower --seed ${seed}`).to.equal(undefined)
     })
 })

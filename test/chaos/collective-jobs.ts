@@ -60,3 +60,22 @@ export function runCareless(seed: number): Promise<string | undefined> {
     code !== 0 && stdout === '' && REPORTS.some((report) => report.test(stderr))
   return run('careless-program.js', seed, isWell)
 }
+
+function namesThrower({ code, stdout, stderr }: RunResult): boolean {
+  const { thrower, leaves, handler, unfinished } = JSON.parse(/\{.*/.exec(stdout)?.[0] ?? '{}') as Record<
+    string,
+    string
+  >
+  const report = `^zmpirun: rank ${thrower} on .* exited with code 1\\n.*\\n(  \\|.*\\n)*  \\| Error: the real cause`
+  if (code === 1 && new RegExp(report, 'm').test(stderr)) return true
+  if (code === 0 || unfinished === 'nothing') return false
+  // An unfinished operation can keep the rank from ending. The report then points at that rank, unless it has printed its error.
+  if (stderr.includes('zmpirun: deadlock'))
+    return new RegExp(`likely cause: rank ${thrower} (has set process.exitCode|waits in finalize)`).test(stderr)
+  if (handler === 'sets exitCode' && stderr.includes('Error: the real cause')) return true
+  return (leaves === 'by finalize' || leaves === 'by both') && stderr.includes(`${thrower} still ran 5 s later`)
+}
+
+export function runThrower(seed: number): Promise<string | undefined> {
+  return run('thrower-program.js', seed, namesThrower)
+}

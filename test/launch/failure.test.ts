@@ -60,6 +60,12 @@ describe('the first failure', () => {
         expect(code).to.equal(1)
       })
 
+    for (const words of [['any'], ['chain'], ['mutual'], ['mutual', 'finalize']])
+      it(`is that error, although the other ranks also fail for each other: ${words.join(' ')}`, async () => {
+        const { stderr } = await zmpirun(['-n', '4', program('fails-in-turn.mjs'), ...words])
+        expect(stderr).to.match(/^zmpirun: rank 1 .* exited with code 1\n[^]*\| Error: the real cause\n/m)
+      })
+
     it('is that error in a loop of steps, so the job restarts', async () => {
       const cwd = mkdtempSync(join(tmpdir(), 'zmpi-test-'))
       try {

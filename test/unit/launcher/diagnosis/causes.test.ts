@@ -59,6 +59,21 @@ describe('likelyCauses', () => {
     expect(likelyCauses(all, [])[0]).to.include('rank 0 has nothing left to do, but rank 1 does not receive')
   })
 
+  it('tells that a rank which waits in finalize() may hide an error', () => {
+    const all = states(state([sendTo(1, false)], { phase: 'ending', isFinalizing: true }), [receiveFrom(0)])
+    expect(likelyCauses(all, [])[0]).to.match(/^rank 0 waits in finalize\(\), but rank 1 .* may hide an error$/)
+  })
+
+  it('names first a rank that has set its exit code', () => {
+    const all = states(state([receiveFrom(1)], { exitCode: 0 }), state([receiveFrom(0)], { exitCode: 3 }))
+    expect(likelyCauses(all, [])[0]).to.match(/^rank 1 has set process.exitCode to 3/)
+  })
+
+  it('speaks of steps, not of a queue, if a rank waits between two steps', () => {
+    const between = operation({ kind: 'change', operation: 'steps() before step 10' })
+    expect(likelyCauses(states([between], [receiveFrom(0)]), [])[0]).to.match(/^some ranks have ended their step/)
+  })
+
   it('tells a cycle of receives, of synchronous sends, and of sends that are not buffered', () => {
     expect(likelyCauses(states([receiveFrom(1)], [receiveFrom(0)]), [])[0]).to.include('receives before it sends')
     expect(likelyCauses(states([sendTo(1)], [sendTo(0)]), [])[0]).to.include('until its message is received')
