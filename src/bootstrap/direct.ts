@@ -95,7 +95,8 @@ export class DirectMembership implements Membership {
   #onUncaught(error: unknown): void {
     if (process.listenerCount('uncaughtException') > 0 || process.hasUncaughtExceptionCaptureCallback()) return
     const text = readOr(undefined, () => (typeof error === 'string' ? error : inspect(error)))
-    if (text !== undefined) this.#control.sendNow({ type: 'uncaught', text: text.slice(0, LONGEST_ERROR) })
+    const shown = text !== undefined && text.length > LONGEST_ERROR ? `${text.slice(0, LONGEST_ERROR)} …` : text
+    if (shown !== undefined) this.#control.sendNow({ type: 'uncaught', text: shown })
     if (!isMpiError(error)) return
     // All ranks get these two errors, and their stack traces would bury the report.
     const isRefusal = error === this.#entry

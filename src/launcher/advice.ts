@@ -303,6 +303,13 @@ function withPath(place: string): string {
   return path === place ? path : readOr(path, () => fileURLToPath(place))
 }
 
+/** The path and the line of the program at which an error was thrown. */
+export function placeOfError(lines: readonly string[]): string | undefined {
+  if (PLACE.test(lines[0] ?? '')) return withPath(lines[0] ?? '')
+  const place = lines.map(parseFrame).find((frame) => frame !== undefined && !FOREIGN_FILE.test(frame.file))
+  return place && withPath(`${place.file}:${place.line}`)
+}
+
 /** @param isException whether `lines`, which `shortenStack` has left, are those of an error */
 export function adviceAfterExit(
   code: number | undefined,
@@ -323,9 +330,8 @@ export function adviceAfterExit(
     const advice = remedy(match, command)
     if (advice !== undefined) return advice
   }
-  if (isException && PLACE.test(lines[0] ?? '')) return `see ${withPath(lines[0] ?? '')}`
-  const place = lines.map(parseFrame).find((frame) => frame !== undefined && !FOREIGN_FILE.test(frame.file))
-  if (isException && place !== undefined) return `see ${withPath(`${place.file}:${place.line}`)}`
+  const place = isException ? placeOfError(lines) : undefined
+  if (place !== undefined) return `see ${place}`
   if (isException && PLAIN_OBJECT.test(lines[0] ?? '')) return THROW_AN_ERROR
   const [, origin] = /^\s+at .*[\\/]node_modules[\\/]((?:@[^\\/]+[\\/])?[^\\/]+)/m.exec(text) ?? []
   if (isException)

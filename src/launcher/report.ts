@@ -6,7 +6,7 @@
 import { MpiError, withErrorName } from '../errors.ts'
 import { TIME_TO_FAIL } from '../protocol/control.ts'
 import { counted, ranksText, shortened } from '../text.ts'
-import { FREE_DESCRIPTORS, NODE_COMMAND, NO_DESCRIPTOR } from './advice.ts'
+import { FREE_DESCRIPTORS, NODE_COMMAND, NO_DESCRIPTOR, placeOfError } from './advice.ts'
 import { adviceAfterExit, adviceAfterSignal, crashOf, hasStack, shortenStack, trimEmpty } from './advice.ts'
 import type { HostFailure, ProcessEnd } from './agent.ts'
 import type { FailureCause, Leftovers, Loss, RankRecord } from './ending.ts'
@@ -158,7 +158,7 @@ function explain(
       if (signal !== undefined) return [what, adviceAfterSignal(signal)]
       const advice = adviceAfterExit(code, words, showsError(lastWords), command)
       if (speaker === 'zmpi' && (words.length === 0 || NEEDS_ZMPIRUN.test(advice)))
-        return [what, 'see what it has printed, and what its launcher says of it']
+        return [what, `see ${placeOfError(words) ?? 'what it has printed, and what its launcher says of it'}`]
       const isElsewhere = rank !== undefined && !rank.isLocal
       return [what, isElsewhere ? advice.replace(/^install it for this program/, `$& on ${rank.host}`) : advice]
     }

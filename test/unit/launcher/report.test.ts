@@ -44,17 +44,17 @@ describe('failureBlock', () => {
 
   for (const [error, next] of [
     ["Error: Cannot find package 'sharp' imported from /a.ts", 'install it for this program on h2: npm install sharp'],
-    ["Error: ENOENT: no such file or directory, open 'in.csv'", 'see what it has printed'],
-    ['MpiError: rank 2 was killed by SIGABRT because its heap was full', 'see what it has printed'],
+    ["Error: ENOENT: no such file or directory, open 'in.csv'", 'see /app/ring.ts:3'],
+    ['MpiError: rank 2 was killed by SIGABRT because its heap was full', 'see /app/ring.ts:3'],
   ] as const)
     it(`gives no advice that needs zmpirun under another launcher: ${error}`, () => {
       const block = failureBlock({
         ...WITHOUT,
         speaker: 'zmpi',
         failure: { kind: 'process', rank: 3, end: { code: 1, signal: undefined } },
-        lastWords: { lines: [error], alreadyShown: false },
+        lastWords: { lines: [error, '    at /app/ring.ts:3:5'], alreadyShown: false },
       })
-      expect(block).to.include(`  | ${error}\n  next: ${next}`)
+      expect(block).to.include(`  | ${error}\n`).and.include(`  next: ${next}\n`)
     })
 
   it('says on which host a module is missing', () => {
