@@ -98,7 +98,7 @@ export class DirectMembership implements Membership {
     const shown = text !== undefined && text.length > LONGEST_ERROR ? `${text.slice(0, LONGEST_ERROR)} …` : text
     if (shown !== undefined) this.#control.sendNow({ type: 'uncaught', text: shown })
     if (!isMpiError(error)) return
-    // All ranks get these two errors, and their stack traces would bury the report.
+    // All ranks get these two errors, and their stack traces would bury the report. Node prints none after `process.exit`.
     const isRefusal = error === this.#entry
     if (isRefusal) process.stderr.write(`${String(error)} (${error.code})\n`)
     if (isRefusal || (this.#isDeadlocked && error.code === 'ERR_DEADLOCK')) process.once('exit', () => process.exit())

@@ -354,7 +354,7 @@ function unreceivedError(send: DescribedSend, code: MpiErrorCode, why: string, s
   const { operation, scope, peer, tag } = send
   const rank = scope.rankOf(peer.rank)
   const text = `${describeSend(send, site)}: rank ${rank} ${why}`
-  // This rank has left before the receiver.
+  // A rank that has freed the communicator itself has left before the receiver.
   if (scope.isFreed !== true) noteMissed([peer.rank])
   return new MpiError(code, text, { ...callFacts(operation, scope), peer: rank, tag })
 }

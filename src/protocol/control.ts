@@ -265,7 +265,7 @@ export interface RankState {
   readonly phase: 'waiting' | 'ending' | 'elsewhere'
   /** Its program has called `finalize`. */
   readonly isFinalizing?: boolean
-  /** Its program has set `process.exitCode` to this, unless it is 0. */
+  /** Its `process.exitCode`, or 0. */
   readonly exitCode?: number
   /** Nothing but a message can wake it. */
   readonly blocked: boolean
