@@ -107,6 +107,11 @@ describe('ranks that know each other by variables @more', function () {
     expect(saved).to.have.length(1)
   })
 
+  it('end with 0 if they may fail, also the last one', async () => {
+    const ended = await asRanks(3, [program('all-may-fail.mjs')], (rank) => ({ ...torchrun(rank), ...SECRET }))
+    expect(ended.map(({ code }) => code)).to.deep.equal([0, 0, 0])
+  })
+
   it('lose nothing that they have printed before the job fails', async () => {
     const ended = await asRanks(3, [program('prints-much.mjs')], (rank) => ({ ...torchrun(rank), ...SECRET }))
     expect(ended[1]?.stdout.length).to.equal(2 ** 24)

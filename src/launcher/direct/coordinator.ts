@@ -186,7 +186,7 @@ export class Coordinator {
         }
         isEnding = true
       },
-      close: () => Promise.all(proxies.map((proxy) => proxy.close())).then(() => {}),
+      close: () => Promise.all(proxies.map((_, rank) => this.#dismiss(rank))).then(() => {}),
     }
   }
 
