@@ -354,7 +354,7 @@ function misfits(states: States): string[] {
     state.operations.map((operation) => ({ rank, state, operation })),
   )
   return [
-    ...failedBefore(states),
+    ...exitCodeSet(states),
     ...differentCalls(waits),
     ...waits.flatMap((wait) => nearlyMatched(wait) ?? []),
     ...waits.flatMap((wait) => notReceived(wait) ?? []),
@@ -363,10 +363,11 @@ function misfits(states: States): string[] {
 }
 
 /** A program that has caught its error and only sets its exit code does not end while one of its operations waits. */
-function failedBefore(states: States): string[] {
-  const [rank, { exitCode = 0 } = {}] = [...states].find(([, state]) => (state.exitCode ?? 0) !== 0) ?? []
-  if (rank === undefined) return []
-  return [`rank ${rank} has set process.exitCode to ${exitCode}: if it has failed, let it call process.exit()`]
+function exitCodeSet(states: States): string[] {
+  for (const [rank, { exitCode = 0 }] of states)
+    if (exitCode !== 0)
+      return [`rank ${rank} has set process.exitCode to ${exitCode}: if it has failed, let it call process.exit()`]
+  return []
 }
 
 /** Ranks call a collective differently, and none of them gets a message by which it would find out: two roots that gather. */

@@ -154,7 +154,7 @@ export class Coordinator {
   #createAgent(ranks: readonly RankStart[], entries: readonly Entry[], events: AgentEvents): Agent {
     const remaining = new Set(ranks.keys())
     let isExplained = this.#options.hasLogForEachHost !== true
-    let isEnding = false
+    let hasSignalled = false
     const onGone = (rank: number): void => {
       remaining.delete(rank)
       events.onGone(rank)
@@ -181,10 +181,10 @@ export class Coordinator {
         const stop = { type: 'stop', code: this.#running?.status ?? 1, isAtOnce: signal === 'SIGKILL' } as const
         for (const [rank, proxy] of proxies.entries()) {
           // A rank that can end by itself does so with the code of the job, unless it has had its time for that.
-          if (signal !== 'SIGKILL' || !isEnding) proxy.tell(rank, [stop])
+          if (signal !== 'SIGKILL' || !hasSignalled) proxy.tell(rank, [stop])
           proxy.signal(signal)
         }
-        isEnding = true
+        hasSignalled = true
       },
       close: () => Promise.all(proxies.map((_, rank) => this.#dismiss(rank))).then(() => {}),
     }
