@@ -16,7 +16,7 @@ import { readOr, withErrorName } from '../errors.ts'
 import { pause } from '../globals.ts'
 import type { AgentMessage, RankMessage } from '../protocol/control.ts'
 import type { SavingOrder, SavingReport, StateOwner } from '../protocol/saving.ts'
-import { hostIdentity, readText, sendSignal, startTimeOf } from './processes.ts'
+import { hostIdentity, processStatusOf, readText, sendSignal, startTimeOf } from './processes.ts'
 
 /** Milliseconds between two signs that the job lives, without any until another job takes the directory, and between two looks. */
 const RENEWAL = 5000
@@ -168,9 +168,10 @@ function textOf(owner: string): string {
 
 function ownerOf(text: string): { readonly name: string; readonly isAlive: boolean | undefined } {
   const [name = '', , host, identity = ''] = text.split('\n')
-  const [pid = '0', start = ''] = identity.split(' ')
-  // Signal 0 fails for a process of another user.
-  const isAlive = start === '' ? sendSignal(Number(pid), 0) : startTimeOf(Number(pid)) === Number(start)
+  const [number = '0', start = ''] = identity.split(' ')
+  const pid = Number(number)
+  // Signal 0 fails for a process of another user. A zombie keeps its start time, and in a container it may stay for ever.
+  const isAlive = start === '' ? sendSignal(pid, 0) : startTimeOf(pid) === Number(start) && processStatusOf(pid).isAlive
   // undefined: its process is on another host.
   return { name, isAlive: host === hostIdentity() ? isAlive : undefined }
 }

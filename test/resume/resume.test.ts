@@ -338,6 +338,19 @@ describe('a loop that goes on from saved state', () => {
     expect((await first.ended).code).to.equal(130)
   })
 
+  it('takes the directory over from a killed job that nobody has collected @more', async () => {
+    // The first process of a container, such as torchrun, often leaves zombies. `sleep` does so, too.
+    const within = ['sh', '-c', '"$@" & echo "zmpirun $!"; exec sleep 60', 'sh']
+    const first = new Run(['-n', '2', RESUMED, '120', 'slow'], { cwd, within, timeout: 60_000 })
+    const [, pid] = await first.until(/zmpirun (\d+)[^]*step 10/)
+    process.kill(Number(pid), 'SIGKILL')
+    await first.untilProcesses((alive) => alive === 1)
+    const second = await run(RESUMED, '120', 'slow')
+    first.kill('SIGKILL')
+    await first.ended
+    expect(resultOf(second), second.stderr).to.equal(undisturbed)
+  })
+
   it('keeps the directory from other jobs until its last run is over @more', async () => {
     const job = await killed(120)
     const lock = join(cwd, 'resumed.mjs_120_slow.state', 'lock')
