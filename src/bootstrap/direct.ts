@@ -4,15 +4,17 @@
  */
 import { spawn } from 'node:child_process'
 import type { Socket } from 'node:net'
+import { hostname } from 'node:os'
 import { fileURLToPath } from 'node:url'
 import { inspect } from 'node:util'
 import { isMainThread } from 'node:worker_threads'
-import { MpiError, isMpiError, readOr } from '../errors.ts'
+import { MpiError, isMpiError, readOr, tryWrite } from '../errors.ts'
 import { waitForWrites } from '../node-internals.ts'
 import { refuseSingleExecutable } from '../package.ts'
-import { ControlClient, type AgentMessage, type Entry } from '../protocol/control.ts'
+import { ControlClient, TIME_TO_FAIL, type AgentMessage, type Entry } from '../protocol/control.ts'
+import { setWaitLimit } from '../wait-limits.ts'
 import type { Engine } from './engine.ts'
-import { workerRefusal, type Membership } from './membership.ts'
+import { EXIT_ORPHANED, workerRefusal, type Membership } from './membership.ts'
 
 const PROXY = fileURLToPath(new URL('../launcher/proxy-main.js', import.meta.url))
 /** Descriptor at which the proxy finds the launcher's key-value store. */
@@ -36,6 +38,7 @@ export class DirectMembership implements Membership {
   readonly size: number
   readonly #engine: Engine
   readonly #control: ControlClient
+  readonly #proxyPid: number
   #entry: Entry | MpiError | undefined
   /** As the job has ended. */
   #status = 0
@@ -58,6 +61,7 @@ export class DirectMembership implements Membership {
     proxy.on('error', () => {})
     if (proxy.pid === undefined) throw this.#refusal({ type: 'refused', reason: NO_PROXY })
     proxy.unref()
+    this.#proxyPid = proxy.pid
     this.#control = new ControlClient(proxy.stdio[3] as Socket)
     // Under `mpiexec -pmi-port` only the launcher knows who this is.
     const message = engine.place === undefined ? this.#control.receive() : undefined
@@ -86,6 +90,13 @@ export class DirectMembership implements Membership {
 
   afterDeadlock(): void {
     this.#isDeadlocked = true
+  }
+
+  afterLoss(): void {
+    const what = `rank ${this.rank} on ${hostname()} ends because its proxy (pid ${this.#proxyPid}) is gone`
+    tryWrite(process.stderr, `zmpi: ${what}; see whether the system has killed that for lack of memory (dmesg)\n`)
+    // A listener of SIGTERM may keep this process alive, as that of `resume` does. Only the proxy would have killed it.
+    setWaitLimit(() => process.exit(EXIT_ORPHANED), TIME_TO_FAIL).unref()
   }
 
   /**

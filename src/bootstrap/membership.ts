@@ -8,6 +8,9 @@ import { ControlClient, isSocket, type Entry, type Network } from '../protocol/c
 import { isMainThread, type RankEnvironment } from '../protocol/environment.ts'
 import { connectToAgent, isWindows, readLink, readNetwork, writeLink } from '../protocol/windows.ts'
 
+/** The exit code of a rank whose agent is gone: 128 + SIGTERM. */
+export const EXIT_ORPHANED = 143
+
 export interface Membership {
   readonly rank: number
   readonly size: number
@@ -19,6 +22,8 @@ export interface Membership {
   leave(): Promise<void>
   /** The job has reported a deadlock, and the operations of this rank are about to fail. */
   afterDeadlock?(): void
+  /** The agent is gone, and this rank is about to end as for SIGTERM. */
+  afterLoss?(): void
 }
 
 /** The error for a worker thread: only the main thread of a rank has the connection to the agent. */

@@ -15,7 +15,7 @@ import type { SavingOrder } from '../protocol/saving.ts'
 import type { Receiver, Transport } from '../transport/transport.ts'
 import { ANY_SOURCE, ANY_TAG } from '../wire/types.ts'
 import { BlockedDetector, finalAccountOf, unreceived } from './blocked-detector.ts'
-import type { Membership } from './membership.ts'
+import { EXIT_ORPHANED, type Membership } from './membership.ts'
 import { AddressBook, PendingDepartures } from './peers.ts'
 
 /** A transport that is being opened. */
@@ -224,7 +224,9 @@ export class RankSession {
     this.#control?.listen(
       (message) => this.#hear(message),
       () => {
-        if (!this.#isClosed) stop(EXIT_ORPHANED)
+        if (this.#isClosed) return
+        membership?.afterLoss?.()
+        stop(EXIT_ORPHANED)
       },
     )
     let opening: Opening | undefined = undefined
@@ -406,8 +408,6 @@ export class RankSession {
 }
 
 const EXIT_DEADLOCK = 70
-/** 128 + SIGTERM. */
-const EXIT_ORPHANED = 143
 
 /** Ends this process as SIGTERM would, to which its program may have an answer, but with a code that tells more. */
 function stop(code: number): void {

@@ -153,6 +153,23 @@ describe('ranks that know each other by variables @more', function () {
     expect(ended[0]?.stderr).to.match(/^zmpi: rank 0 on \S+ \(pid \d+\) was killed/)
   })
 
+  it('all end when a proxy is killed, even if its rank listens to SIGTERM', async () => {
+    const ended = await asRanks(3, [program('loses-proxy.mjs'), '1'], (rank) => ({ ...torchrun(rank), ...SECRET }))
+    expect(ended.map(({ code }) => code)).to.deep.equal([128, 143, 128])
+    expect(ended[0]?.stderr).to.match(/^zmpi: rank 1 on \S+ \(pid \d+\) was killed/)
+    expect(ended[1]?.stderr).to.match(/^zmpi: rank 1 on \S+ ends because its proxy \(pid \d+\) is gone; .*\n$/)
+  })
+
+  it('go on without the rank of a pool that is killed with its proxy', async () => {
+    const words = ['setsid', '--wait', process.execPath, program('loses-rank.mjs'), 'kill']
+    const [first] = await together(
+      [words, words, words],
+      [0, 1, 2].map((rank) => ({ ...torchrun(rank), ...SECRET })),
+    )
+    expect(first).to.include({ code: 0, stdout: '49\n' })
+    expect(first?.stderr).to.match(/^zmpi: rank [12] on .* was killed.*; the job goes on without it\n$/)
+  })
+
   it('leave a directory alone that was named as the file where they meet', async () => {
     const above = mkdtempSync(join(tmpdir(), 'zt-'))
     const directory = join(above, 'zmpi-shared')

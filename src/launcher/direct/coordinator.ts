@@ -241,7 +241,10 @@ export class Coordinator {
   #hearOf(rank: number, report: Report | undefined): void {
     const proxy = this.#proxies[rank]
     if (proxy === undefined) return this.#hearEarly(rank, report)
-    if (report === undefined) return proxy.lose(`the connection to rank ${rank} has ended`)
+    if (report === undefined) {
+      const isAtHome = this.#registration.get(rank)?.host.id === this.#registration.get(0)?.host.id
+      return proxy.lose(`the connection to rank ${rank} has ended`, isAtHome)
+    }
     proxy.hear({ message: report, bytes: undefined })
     // The launcher that has started the rank sees to what it leaves.
     if (report.type === 'ended') proxy.hear({ message: { type: 'gone', rank }, bytes: undefined })

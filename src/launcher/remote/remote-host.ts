@@ -112,8 +112,11 @@ export class RemoteHost {
     this.#lease?.sensed()
   }
 
-  /** The agent is gone or silent, or cannot do its work. Nothing will be heard of its ranks any more. */
-  lose(reason: string): void {
+  /**
+   * The agent is gone or silent, or cannot do its work. Nothing will be heard of its ranks any more.
+   * @param isHostUp then only its ranks have failed, as if they were killed
+   */
+  lose(reason: string, isHostUp = false): void {
     this.#leave()
     this.#answer(reason)
     if (!this.#isInUse || this.#isOver) return
@@ -121,7 +124,7 @@ export class RemoteHost {
     this.#lease?.stop()
     const { events, ranks, login } = this.#options
     const host = ranks[0]?.placement.host.name ?? ''
-    events.onHostsFailed([{ host, isLost: true, reason, words: [], login: login.map(quoteForShell) }])
+    if (!isHostUp) events.onHostsFailed([{ host, isLost: true, reason, words: [], login: login.map(quoteForShell) }])
     this.#streams.close()
     for (const [rank, isRunning] of this.#ranks) {
       if (isRunning) events.onEnd(rank, { code: undefined, signal: undefined })

@@ -1,4 +1,4 @@
-// A task ends its rank, and the pool runs it again on another rank.   loses-rank.mjs exit|throw
+// A task ends its rank, and the pool runs it again on another rank.   loses-rank.mjs exit|throw|kill
 import { world } from 'zmpi'
 import { pool } from 'zmpi/pool'
 import { counter } from 'zmpi/shared'
@@ -8,6 +8,8 @@ const calls = await counter()
 async function square(number) {
   if ((await calls.add()) > 0) return number * number
   if (process.argv[2] === 'exit') process.exit(3)
+  // The group of processes also has the proxy.
+  if (process.argv[2] === 'kill') process.kill(0, 'SIGKILL')
   setImmediate(() => {
     throw new Error(`nobody catches this on rank ${world.rank}`)
   })

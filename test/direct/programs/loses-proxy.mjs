@@ -1,0 +1,10 @@
+// One rank kills its proxy. It listens to SIGTERM, but does not end for it.   loses-proxy.mjs RANK
+import { readFileSync } from 'node:fs'
+import { world } from 'zmpi'
+
+await world.barrier()
+if (world.rank === Number(process.argv[2])) {
+  process.on('SIGTERM', () => {})
+  setInterval(() => {}, 1000)
+  process.kill(Number(readFileSync(`/proc/self/task/${process.pid}/children`, 'latin1')), 'SIGKILL')
+} else await world.receive()
