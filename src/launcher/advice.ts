@@ -237,6 +237,7 @@ const REMEDIES: Readonly<
   [THROW_AN_ERROR]: /use `node --trace-uncaught|^UnhandledPromiseRejection: /im,
   'let every rank call $1(), or pass the communicator self as its last argument: then this rank has the whole file':
     /(?:^|\n)MpiError.*: (lines|rows|writeArray)\(\) .*: rank \d+ has (?:ended|exited with code 0)/,
+  'see why rank $1 has failed: this call needs it': /(?:^|\n)MpiError.* cannot complete: rank (\d+) has failed/,
   'let every rank call $1(): rank $2 has ended without it':
     /(?:^|\n)MpiError.*: ((?:barrier|broadcast|scatter|gather|allgather|alltoall|reduce|allreduce|reduceScatter|scan|exclusiveScan|duplicate|split|subset|cartesian|free|pool|counter|lock|queue|sharedArray)(?:Into|ByHost)?)\(.* cannot complete: rank (\d+) has/,
   'see whether rank $1 sends this message before it ends, with this tag and on this communicator':

@@ -29,6 +29,12 @@ Node.js v20.20.2`,
     next: /^let every rank call gatherInto\(\): rank 1 has ended without it$/,
   },
   {
+    name: 'a collective without a rank that was allowed to fail',
+    printed: 'MpiError [ERR_RANK_FAILED]: pool(source 2) at sum.ts:2 cannot complete: rank 2 has failed (was killed)',
+    left: 'MpiError [ERR_RANK_FAILED]: pool(source 2) at sum.ts:2 cannot complete: rank 2 has failed (was killed)',
+    next: /^see why rank 2 has failed: this call needs it$/,
+  },
+  {
     name: 'a wrong argument',
     printed: `file:///opt/node_modules/zmpi/dist/lib/chunks/program.js:1236
 	return typeof value === "number" ? new RangeError(message) : new TypeError(message);
