@@ -1,4 +1,5 @@
 /** The peers of a rank, as far as the launcher knows them: their addresses, and how they have ended. */
+import { nextTurn } from '../globals.ts'
 import type { Endpoint } from '../p2p/endpoint.ts'
 import type { AgentMessage, RankMessage } from '../protocol/control.ts'
 import { Countdown } from '../wait-limits.ts'
@@ -126,7 +127,9 @@ export class PendingDepartures {
       endpoint.departed(rank, { how, detail: `${detail}${lost}` })
     }
     this.#open++
-    conclude()
+    // If the job ends, SIGTERM has come before, but Node reads signals last. An uncaught error would end the process before its listener runs.
+    if (process.listenerCount('SIGTERM') > 0) void nextTurn().then(nextTurn).then(conclude)
+    else conclude()
   }
 
   /** A connection broke. The launcher knows whether the peer has left. On a busy machine, its answer may take a while. */

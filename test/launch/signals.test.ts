@@ -43,6 +43,13 @@ const IN_TERMINAL = [
 
 const ready = (run: Run) => run.until(/(ready[^]*){2}/)
 
+describe('the SIGTERM that ends a failed job', () => {
+  it('reaches its listener before an operation fails for the rank that has gone @more', async () => {
+    const { code, stdout } = await new Run(['-n', '2', '--no-label', program('signal-first.mjs')]).ended
+    expect([code, stdout]).to.deep.equal([3, 'saved\n'])
+  })
+})
+
 describe('signals to zmpirun', () => {
   it('SIGINT reaches the ranks, which may end as they like', async () => {
     const run = start('polite')
