@@ -12,6 +12,7 @@ import { MpiError, isMpiError, readOr, tryWrite } from '../errors.ts'
 import { waitForWrites } from '../node-internals.ts'
 import { refuseSingleExecutable } from '../package.ts'
 import { ControlClient, TIME_TO_FAIL, type AgentMessage, type Entry } from '../protocol/control.ts'
+import { isWindows } from '../protocol/windows.ts'
 import { setWaitLimit } from '../wait-limits.ts'
 import type { Engine } from './engine.ts'
 import { EXIT_ORPHANED, workerRefusal, type Membership } from './membership.ts'
@@ -71,6 +72,16 @@ export class DirectMembership implements Membership {
     this.size = place.size
     process.on('uncaughtExceptionMonitor', (error) => this.#onUncaught(error))
     process.on('exit', (code) => this.#exit(code))
+    // On Windows, a signal would kill the process instead of calling its listeners.
+    if (!isWindows) this.#reportListeners()
+  }
+
+  /** Tells the proxy whether the program listens to SIGTERM. That decides how the proxy ends this process. */
+  #reportListeners(): void {
+    const report = (isListening: boolean): void => this.#control.send({ type: 'listens', isListening })
+    if (process.listenerCount('SIGTERM') > 0) report(true)
+    process.on('newListener', (name) => name === 'SIGTERM' && report(true))
+    process.on('removeListener', (name) => name === 'SIGTERM' && report(process.listenerCount(name) > 0))
   }
 
   control(): ControlClient {

@@ -203,10 +203,10 @@ export class Job {
     return this.#failure.interrupt(signal)
   }
 
-  /** Ends the job as SIGTERM would, without a message. */
-  end(): void {
+  /** Ends the job as this signal would, without a message. */
+  end(signal: EndingSignal = 'SIGTERM'): void {
     this.#runs.stop()
-    this.#failure.declare({ kind: 'interrupted', signal: 'SIGTERM' })
+    this.#failure.declare({ kind: 'interrupted', signal })
   }
 
   /**
@@ -307,6 +307,7 @@ export class Job {
       case 'rank':
       case 'resent':
       case 'exit':
+      case 'listens':
         return
       case 'uncaught':
         record.uncaught = message.text

@@ -59,12 +59,14 @@ class AdoptedRank {
   #coordinator: LauncherConnection | undefined
   /** The memory that the ranks of this host share, open as long as this process lives. */
   #segment: number | undefined
-  /** Resolves when the rank's process has closed its end of the channel. */
-  readonly ended: Promise<void>
   /** The rank has ended, or is about to. */
   isLeaving = false
+  onLeave: () => void = () => {}
   /** Undefined: the rank has been killed. */
   #code: number | undefined
+  #listensToSigterm = false
+  /** The signals that the rank has had, from the launcher or from this process. */
+  readonly signals = new Set<NodeJS.Signals>()
   readonly #stateLock = new StateLock()
   dismiss: () => void = () => {}
   readonly #dismissed = new Promise<void>((resolve) => (this.dismiss = resolve))
@@ -73,8 +75,7 @@ class AdoptedRank {
     this.#pid = pid
     const socket = new Socket({ fd: RANK_FD, readable: true, writable: true })
     this.#channel = new ControlChannel(socket, (message) => this.#hear(message))
-    this.ended = this.#channel.closed
-    void this.ended.then(() => this.#leave(undefined))
+    void this.#channel.closed.then(() => this.#leave(undefined))
   }
 
   tell(...messages: Parameters<ControlChannel['send']>[0]): void {
@@ -88,6 +89,18 @@ class AdoptedRank {
     if (this.#coordinator !== undefined && !this.isLeaving) sendSignal(this.#pid, signal)
   }
 
+  /**
+   * Ends the rank by a signal, unless it has had that one: a second one would kill a program that cleans up in a listener of `once`.
+   * @param code the rank may first exit with this code, if the signal would only kill it
+   */
+  end(signal: NodeJS.Signals, code: number | undefined): void {
+    if (this.signals.has(signal)) return
+    this.signals.add(signal)
+    if (code === undefined || (signal === 'SIGTERM' && this.#listensToSigterm)) return this.kill(signal)
+    this.tell({ type: 'stop', code, isAtOnce: signal === 'SIGKILL' })
+    setTimeout(() => this.kill(signal), CHANCE)
+  }
+
   /** Obeys the coordinator until this process is not needed any more. Rejects if the connection ends. `onEntry`: all ranks have come. */
   async serve(rank: number, coordinator: LauncherConnection, onEntry: () => void): Promise<void> {
     this.#rank = rank
@@ -98,7 +111,6 @@ class AdoptedRank {
   }
 
   async #obeyAll(coordinator: LauncherConnection, onEntry: () => void): Promise<void> {
-    let chance: Promise<unknown> = Promise.resolve()
     for (;;) {
       const { message } = await coordinator.receive()
       switch (message.type) {
@@ -117,11 +129,10 @@ class AdoptedRank {
           process.stderr.write(`zmpi: ${message.text}\n`)
           break
         case 'tell':
-          if (message.messages.some(({ type }) => type === 'stop')) chance = pause(CHANCE)
           this.tell(...message.messages)
           break
         case 'signal':
-          void chance.then(() => this.kill(message.signal))
+          this.end(message.signal, message.code)
           break
         default:
       }
@@ -145,6 +156,7 @@ class AdoptedRank {
 
   #hear(message: RankMessage): void {
     if (message.type === 'exit') this.#leave(message.code)
+    else if (message.type === 'listens') this.#listensToSigterm = message.isListening
     else if (this.#coordinator === undefined) this.#early.push(message)
     else this.#coordinator.send({ type: 'said', rank: this.#rank, message })
   }
@@ -160,6 +172,7 @@ class AdoptedRank {
     this.isLeaving = true
     this.#code = code
     this.#reportEnd()
+    this.onLeave()
   }
 
   #reportEnd(): void {
@@ -184,9 +197,9 @@ function lost(place: RankPlace, how: string): void {
   process.stderr.write(
     `zmpi: rank ${place.rank} on ${hostname()} has lost rank 0, which holds the job together: ${how}\n`,
   )
-  rank.tell({ type: 'stop', code: 1 })
-  setTimeout(() => rank.kill('SIGTERM'), CHANCE)
-  void rank.ended.then(() => process.exit(1))
+  rank.end('SIGTERM', 1)
+  // A rank that exits waits for the coordinator's farewell, or for the end of this process.
+  rank.onLeave = () => process.exit(1)
   setTimeout(() => {
     rank.kill('SIGKILL')
     process.exit(1)
@@ -316,6 +329,7 @@ async function tryEndpoints(
     connection.send({ type: 'register', ...(await introduce(place, token, endpoint)) })
     const { message } = await Promise.race([connection.receive(), failed])
     if (message.type === 'refused') throw new CoordinatorRefusal(message.reason)
+    if (message.type === 'goodbye') throw new Error('another job meets there')
     if (message.type !== 'welcome') throw new Error(`it says ${message.type} first`)
     isMember = true
     return { connection, welcome: message }
@@ -353,7 +367,11 @@ async function introduce(place: RankPlace, token: string = '', via: string): Pro
 }
 
 // The launcher's signals reach whole groups. The rank decides what they mean to it.
-for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) process.on(signal, () => coordinator?.interrupt())
+for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const)
+  process.on(signal, () => {
+    rank.signals.add(signal)
+    coordinator?.interrupt(signal)
+  })
 for (const signal of ['SIGUSR1', 'SIGUSR2', 'SIGALRM'] as const) process.on(signal, () => {})
 process.on('uncaughtException', (error) => refuse(`its proxy has failed: ${error.stack ?? String(error)}`))
 process.stderr.on('error', () => {})

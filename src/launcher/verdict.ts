@@ -123,6 +123,7 @@ export class JobFailure {
 
   #signalsAfter(failure: FailureCause): readonly NodeJS.Signals[] {
     if (failure.kind === 'moved') return []
+    if (failure.kind === 'interrupted' && failure.signal === 'SIGINT') return ['SIGINT', 'SIGTERM', 'SIGKILL']
     return this.#options.areSaving() && !leavesTimeToSave(failure) ? ['SIGKILL'] : ['SIGTERM', 'SIGKILL']
   }
 
@@ -148,7 +149,7 @@ export class JobFailure {
       const advice = signal === 'SIGINT' ? ' (once more: kill them now)' : ''
       const { output, speaker } = this.#options
       output.notice(`${speaker}: ${signal}: the ranks have ${this.killGrace} s to end${advice}\n`)
-      this.declare({ kind: 'interrupted', signal }, signal === 'SIGINT' ? ['SIGINT', 'SIGTERM', 'SIGKILL'] : undefined)
+      this.declare({ kind: 'interrupted', signal })
     } else if (signal !== 'SIGINT') {
       if (left.includes('SIGTERM')) this.#escalation.start(['SIGTERM', 'SIGKILL'])
     } else if (left.length > 0) this.#escalation.start(['SIGKILL'])

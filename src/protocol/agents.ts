@@ -21,7 +21,7 @@ import type { Protection } from '../transport/zeromq/keys.ts'
 export type StreamName = 'stdout' | 'stderr'
 
 /** Both sides must have the same. */
-export const PROTOCOL = 9
+export const PROTOCOL = 10
 
 /** The one line that the agent of a host reads on its stdin, or from a file: where the launcher is, and the keys to connect. */
 export interface AgentStart {
@@ -109,7 +109,8 @@ export interface StreamMessage {
 /** From the launcher to an agent. */
 export type Order =
   | { readonly type: 'tell'; readonly rank: number; readonly messages: readonly AgentMessage[] }
-  | { readonly type: 'signal'; readonly signal: NodeJS.Signals }
+  /** `code`, to a proxy: its rank may exit with this code instead. */
+  | { readonly type: 'signal'; readonly signal: NodeJS.Signals; readonly code?: number | undefined }
   | { readonly type: 'beat' }
   /** The agent is not needed any more. */
   | { readonly type: 'goodbye' }

@@ -49,6 +49,8 @@ export type RankMessage =
   | { readonly type: 'running' }
   /** This error ends my process. Only of ranks whose output the launcher does not read. */
   | { readonly type: 'uncaught'; readonly text: string }
+  /** Whether my program listens to SIGTERM. Only of ranks that are not their agent's children. */
+  | { readonly type: 'listens'; readonly isListening: boolean }
   /** My process ends with this code. Only of ranks that are not their agent's children. */
   | { readonly type: 'exit'; readonly code: number }
   | { readonly type: 'state'; readonly survey: number; readonly state: RankState }

@@ -126,6 +126,36 @@ describe('ranks that know each other by variables @more', function () {
     expect(ended).to.deep.equal(Array.from({ length: 3 }, () => ({ code: 0, stdout: '3 warned\n', stderr: '' })))
   })
 
+  describe('that save at a signal get it once, and have time for that', () => {
+    const saving = (...words: string[]) =>
+      together(
+        Array.from({ length: 3 }, () => ['setsid', process.execPath, program('saves-at-signal.mjs'), ...words]),
+        [0, 1, 2].map((rank) => ({ ...torchrun(rank), ...SECRET })),
+      )
+
+    for (const [signal, code] of Object.entries({ SIGTERM: 143, SIGINT: 130 }))
+      for (const whom of ['all', 'first'])
+        it(`if the launcher sends ${signal} to ${whom}`, async () => {
+          const ended = await saving(signal, whom)
+          expect(ended.map(({ stdout, stderr }) => stdout + stderr)).to.deep.equal(['saved\n', 'saved\n', 'saved\n'])
+          expect(ended[0]?.code).to.equal(code)
+        })
+
+    it('if another rank fails', async () => {
+      const ended = await saving('SIGTERM', 'fails')
+      expect(ended.map(({ stdout }) => stdout)).to.deep.equal(['', 'saved\n', 'saved\n'])
+    })
+  })
+
+  for (const [what, protection] of Object.entries({ 'the same secret': SECRET, 'no secret': { ZMPI_INSECURE: '1' } }))
+    it(`do not join a job at the next port, with ${what}`, async () => {
+      // Each job may move to the ports that follow its own.
+      const job = { WORLD_SIZE: '2', ZMPI_START_TIMEOUT: '6', ...protection }
+      const ended = await asRanks(2, RING, (rank) => ({ ...torchrun(rank), ...job, MASTER_PORT: `${port - 1 - rank}` }))
+      expect(ended[0]?.stderr).to.include('of 2 ranks these have not come within 6 s: 1')
+      expect(ended[1]?.stderr).to.include('was not reached within 6 s')
+    })
+
   it('go on after a scheduler has suspended rank 0 and its proxy for longer than the lease', async () => {
     const words = ['setsid', '--wait', process.execPath, program('suspended.mjs')]
     const job = { ...SECRET, ZMPI_LEASE: '2', JOB_ID: '7', PE_HOSTFILE: '/not/read' }
@@ -158,6 +188,14 @@ describe('ranks that know each other by variables @more', function () {
     expect(ended.map(({ code }) => code)).to.deep.equal([128, 143, 128])
     expect(ended[0]?.stderr).to.match(/^zmpi: rank 1 on \S+ \(pid \d+\) was killed/)
     expect(ended[1]?.stderr).to.match(/^zmpi: rank 1 on \S+ ends because its proxy \(pid \d+\) is gone; .*\n$/)
+  })
+
+  it('end at once when the proxy of rank 0 is killed', async () => {
+    const [, other] = await asRanks(3, [program('loses-proxy.mjs'), '0'], (rank) => ({ ...torchrun(rank), ...SECRET }))
+    expect(other?.stderr).to.match(/^zmpi: rank 1 on \S+ has lost rank 0/)
+    expect(other?.code).to.equal(1)
+    // The proxy's own limit is 5 s.
+    expect(Number(other?.stdout)).to.be.above(0).and.below(4000)
   })
 
   it('go on without the rank of a pool that is killed with its proxy', async () => {

@@ -7,11 +7,13 @@
  */
 import { randomBytes, randomInt } from 'node:crypto'
 import type { Engine } from '../../bootstrap/engine.ts'
+import { pause } from '../../globals.ts'
 import { createLogger } from '../../logger.ts'
 import { version } from '../../package.ts'
 import { PROTOCOL, decode, type Order, type Registrant, type Report } from '../../protocol/agents.ts'
 import type { Entry } from '../../protocol/control.ts'
 import type { RankEnvironment } from '../../protocol/environment.ts'
+import type { EndingSignal } from '../../protocol/saving.ts'
 import { rangesText, ranksText } from '../../text.ts'
 import { createKeys, prepareSockets } from '../../transport/zeromq/sockets.ts'
 import { within } from '../../wait-limits.ts'
@@ -27,6 +29,8 @@ import type { Rendezvous } from './rendezvous.ts'
 
 /** Milliseconds in which ranks that come too late are told why there is no job. */
 const LATE = 5000
+/** Milliseconds in which a launcher's signal reaches all ranks that it is meant for. */
+const TIME_TO_SIGNAL = 1000
 
 const CAUSES = 'they may have failed before (see what they printed), or a firewall keeps them out'
 
@@ -63,6 +67,8 @@ export class Coordinator {
   /** Index: rank. Empty before the job runs. */
   #proxies: readonly RemoteHost[] = []
   #running: Job | undefined
+  /** The launcher has signalled this process. Resolves when it has had time to signal the others, too. */
+  #signalling: Promise<void> | undefined
 
   constructor(options: CoordinatorOptions) {
     this.#options = options
@@ -117,9 +123,16 @@ export class Coordinator {
   }
 
   /** The launcher wants the job to end. */
-  interrupt(): void {
-    if (this.#running === undefined) this.#conclude('the launcher has ended the job')
-    else this.#running.end()
+  interrupt(signal: EndingSignal): void {
+    if (this.#running === undefined) return this.#conclude('the launcher has ended the job')
+    this.#signalling ??= pause(TIME_TO_SIGNAL)
+    this.#running.end(signal)
+  }
+
+  /** Lets the launcher's signal reach the ranks first. Else a rank would get two signals, or fail for another one before it gets any. */
+  #afterLauncher(action: () => void): void {
+    if (this.#signalling === undefined) action()
+    else void this.#signalling.then(action)
   }
 
   #tell(rank: number, order: Order): void {
@@ -174,16 +187,16 @@ export class Coordinator {
         const [first] = messages
         // All proxies but that of rank 0, which is this process, have ended with their ranks.
         if (first?.type === 'saving' && first.order.kind === 'release') releaseState(first.order)
+        else if (messages.some(({ type }) => type === 'gone'))
+          this.#afterLauncher(() => proxies[rank]?.tell(rank, messages))
         else proxies[rank]?.tell(rank, messages)
       },
       signal: (signal) => {
         if (!isExplained) isExplained = this.#explainEnd(remaining)
-        const stop = { type: 'stop', code: this.#running?.status ?? 1, isAtOnce: signal === 'SIGKILL' } as const
-        for (const [rank, proxy] of proxies.entries()) {
-          // A rank that can end by itself does so with the code of the job, unless it has had its time for that.
-          if (signal !== 'SIGKILL' || !hasSignalled) proxy.tell(rank, [stop])
-          proxy.signal(signal)
-        }
+        // A rank that can end by itself does so with the code of the job, unless it has had its time for that.
+        const mayStop = signal === 'SIGTERM' || (signal === 'SIGKILL' && !hasSignalled)
+        const order = { type: 'signal', signal, code: mayStop ? (this.#running?.status ?? 1) : undefined } as const
+        this.#afterLauncher(() => ranks.forEach((_, rank) => this.#tell(rank, order)))
         hasSignalled = true
       },
       close: () => Promise.all(proxies.map((_, rank) => this.#dismiss(rank))).then(() => {}),
@@ -283,6 +296,9 @@ export class Coordinator {
   async #register(connection: string, registrant: Registrant): Promise<void> {
     if (!isRegistrant(registrant)) throw new Error('a registration that does not say who comes')
     const { rank, via } = registrant
+    const { job } = this.#options.rendezvous
+    // A refusal would end its search for its own job.
+    if (job !== undefined && job !== registrant.token) return this.#connections?.send(connection, { type: 'goodbye' })
     const reason = await this.#objection(registrant)
     if (reason !== undefined) return this.#connections?.send(connection, { type: 'refused', reason })
     // It has come by another way already.

@@ -7,4 +7,10 @@ if (world.rank === Number(process.argv[2])) {
   process.on('SIGTERM', () => {})
   setInterval(() => {}, 1000)
   process.kill(Number(readFileSync(`/proc/self/task/${process.pid}/children`, 'latin1')), 'SIGKILL')
-} else await world.receive()
+} else {
+  let exitAt = 0
+  process.prependListener('exit', () => (exitAt = performance.now()))
+  // The milliseconds for which zmpi's listener has held the exit up.
+  process.on('exit', () => console.log(performance.now() - exitAt))
+  await world.receive()
+}
