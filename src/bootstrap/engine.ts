@@ -82,7 +82,7 @@ export interface EngineSurroundings {
 const SOON = 60
 const LATER = 300
 const KUBERNETES_PORT = 55_527
-/** Rank 0 chooses among so many ports. Torch's own store takes a new one in each round, and jobs of HTCondor may have the same number. */
+/** Rank 0 chooses among so many ports. Torch's own store takes a new one in each round, and two jobs of Slurm or HTCondor may get the same one. */
 const SPARE_PORTS = 8
 /** Where the ranks of Slurm and HTCondor meet: one of the ports above those that systems hand out. */
 const FIRST_PORT = 61_440
@@ -221,7 +221,8 @@ function slurm({ environment, parent }: EngineSurroundings): Found | undefined {
       throw refusal(name, place, `use "srun --mpi=pmi2", which needs nothing else, or ${SECRET}`)
     const port = Number(/^\d+/.exec(reserved ?? '')?.[0] ?? FIRST_PORT + ((Number(id) + Number(step)) % PORTS))
     const secret = secretOf(environment, name, place)
-    return { kind: 'address', host: firstNode(nodes), port, secret, isSlurmNode: true }
+    const spare = reserved === undefined ? { ports: SPARE_PORTS } : {}
+    return { kind: 'address', host: firstNode(nodes), port, ...spare, secret, isSlurmNode: true }
   }
   return { name, place, job, patience: SOON, isLocal: environment['SLURM_STEP_NUM_NODES'] === '1', meeting }
 }

@@ -47,6 +47,7 @@ const ATTEMPT = 15_000
 const CAUSES = 'it may have failed before (see what it printed), or a firewall keeps this process out'
 
 const environment = process.env
+const isGiven = Boolean(environment['ZMPI_RENDEZVOUS'])
 const wanted = environment['ZMPI_INTERFACE'] || undefined
 
 /** The rank's process, and this process as its agent once the coordinator has welcomed it. */
@@ -268,6 +269,8 @@ interface Member {
 
 /** The coordinator was found, and does not want this process. */
 class CoordinatorRefusal extends Error {}
+/** The coordinator of another job was found. That of this job may still come. */
+class OtherJob extends Error {}
 
 /** Tries all endpoints of the coordinator until one answers. Rejects if the coordinator refuses, or is not found in time. */
 async function approach(
@@ -285,7 +288,7 @@ async function approach(
       if (found === undefined) throw new Error('not all ranks have come')
       obstacle = undefined
       log.debug({ endpoints: found.endpoints }, 'looking for rank 0')
-      const member = await tryEndpoints(found, over, lease, place, rendezvous.token)
+      const member = await tryEndpoints(found, over, lease, place, rendezvous)
       clearTimeout(limit)
       return member
     } catch (error) {
@@ -295,7 +298,7 @@ async function approach(
     const reason = obstacle instanceof Error ? obstacle.message : String(obstacle)
     log.debug({ reason }, 'not found yet')
     if (await Promise.race([pause(delay).then(() => false), over.then(() => true)])) {
-      const causes = obstacle instanceof UnknownHost ? '' : `; ${CAUSES}`
+      const causes = obstacle instanceof UnknownHost || obstacle instanceof OtherJob ? '' : `; ${CAUSES}`
       throw new Error(`rank 0, where the ranks meet, was not reached within ${patience} s: ${reason}${causes}`)
     }
   }
@@ -307,7 +310,7 @@ async function tryEndpoints(
   over: Promise<undefined>,
   lease: number,
   place: RankPlace,
-  token: string | undefined,
+  rendezvous: Rendezvous,
 ): Promise<Member> {
   const connections: LauncherConnection[] = []
   let chosen: LauncherConnection | undefined
@@ -326,10 +329,10 @@ async function tryEndpoints(
       broken: (how) => (isMember ? lost(place, how) : broken(how)),
     })
     connections.push(connection)
-    connection.send({ type: 'register', ...(await introduce(place, token, endpoint)) })
+    connection.send({ type: 'register', ...(await introduce(place, rendezvous, endpoint)) })
     const { message } = await Promise.race([connection.receive(), failed])
     if (message.type === 'refused') throw new CoordinatorRefusal(message.reason)
-    if (message.type === 'goodbye') throw new Error('another job meets there')
+    if (message.type === 'goodbye') throw new OtherJob('another job meets there; give each job its own ZMPI_RENDEZVOUS')
     if (message.type !== 'welcome') throw new Error(`it says ${message.type} first`)
     isMember = true
     return { connection, welcome: message }
@@ -339,8 +342,10 @@ async function tryEndpoints(
     chosen = member?.connection
     if (member !== undefined) return member
   } catch (error) {
-    const refusal = (error as AggregateError).errors.find((one) => one instanceof CoordinatorRefusal)
-    if (refusal !== undefined) throw refusal
+    const errors: unknown[] = (error as AggregateError).errors
+    // Another job is only in the way at a place that the user has named.
+    const reason = errors.find((one) => one instanceof CoordinatorRefusal || (one instanceof OtherJob && isGiven))
+    if (reason !== undefined) throw reason
   } finally {
     for (const connection of connections) if (connection !== chosen) connection.close()
   }
@@ -349,7 +354,7 @@ async function tryEndpoints(
 
 const instance = randomBytes(16).toString('hex')
 
-async function introduce(place: RankPlace, token: string = '', via: string): Promise<Registrant> {
+async function introduce(place: RankPlace, { token = '', job }: Rendezvous, via: string): Promise<Registrant> {
   const host = hostOf(via)
   const towards = host === '' ? '' : await localAddressTowards(host)
   return {
@@ -358,6 +363,7 @@ async function introduce(place: RankPlace, token: string = '', via: string): Pro
     ...place,
     instance,
     token,
+    job,
     pid: Number(process.argv[2]),
     host: { name: hostname(), id: hostIdentity() },
     via,

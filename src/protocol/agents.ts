@@ -88,6 +88,8 @@ export interface Registrant {
   readonly instance: string
   /** Proves the rank, where the launcher can confirm it. */
   readonly token: string
+  /** See `Rendezvous`. */
+  readonly job?: string | undefined
   readonly pid: number
   /** The host's name, and an id that only processes share that see each other's memory and processes. */
   readonly host: { readonly name: string; readonly id: string }

@@ -156,6 +156,33 @@ describe('ranks that know each other by variables @more', function () {
       expect(ended[1]?.stderr).to.include('was not reached within 6 s')
     })
 
+  it('do not join another job that meets in the same file', async () => {
+    const directory = mkdtempSync(join(tmpdir(), 'zt-'))
+    const [, second] = await asRanks(2, RING, (rank) => ({
+      ...{ OMPI_COMM_WORLD_RANK: String(rank), OMPI_COMM_WORLD_SIZE: '2', PMIX_NAMESPACE: `job of rank ${rank}` },
+      ...{ ZMPI_RENDEZVOUS: join(directory, 'meeting'), ZMPI_START_TIMEOUT: rank === 0 ? '12' : '6' },
+    }))
+    rmSync(directory, { recursive: true })
+    expect(second?.stderr).to.include('within 6 s: another job meets there; give each job its own ZMPI_RENDEZVOUS (')
+  })
+
+  it('meet under srun if the step of another job has their port', async () => {
+    const step = { SLURM_STEP_NUM_TASKS: '3', SLURM_STEP_NODELIST: 'localhost', ...SECRET }
+    // The port follows from the sum of both numbers, and lies above those that the system hands out. If it is taken, that serves as well.
+    const id = 100 + (process.pid % 3000)
+    const server = createServer((socket) => socket.destroy())
+    await new Promise((resolve) =>
+      server
+        .on('listening', resolve)
+        .on('error', resolve)
+        .listen(61_440 + id),
+    )
+    const ended = await asRanks(3, RING, (rank) => ({
+      ...{ ...step, SLURM_JOB_ID: String(id), SLURM_STEP_ID: '0', SLURM_PROCID: String(rank) },
+    })).finally(() => server.close())
+    expect(ended.map(({ code, stderr }) => [code, stderr])).to.deep.equal(Array.from({ length: 3 }, () => [0, '']))
+  })
+
   it('go on after a scheduler has suspended rank 0 and its proxy for longer than the lease', async () => {
     const words = ['setsid', '--wait', process.execPath, program('suspended.mjs')]
     const job = { ...SECRET, ZMPI_LEASE: '2', JOB_ID: '7', PE_HOSTFILE: '/not/read' }

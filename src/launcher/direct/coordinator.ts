@@ -296,9 +296,9 @@ export class Coordinator {
   async #register(connection: string, registrant: Registrant): Promise<void> {
     if (!isRegistrant(registrant)) throw new Error('a registration that does not say who comes')
     const { rank, via } = registrant
-    const { job } = this.#options.rendezvous
     // A refusal would end its search for its own job.
-    if (job !== undefined && job !== registrant.token) return this.#connections?.send(connection, { type: 'goodbye' })
+    if (registrant.job !== undefined && registrant.job !== this.#options.rendezvous.job)
+      return this.#connections?.send(connection, { type: 'goodbye' })
     const reason = await this.#objection(registrant)
     if (reason !== undefined) return this.#connections?.send(connection, { type: 'refused', reason })
     // It has come by another way already.

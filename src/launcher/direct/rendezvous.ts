@@ -33,9 +33,9 @@ export interface Rendezvous {
   /** Looks for the coordinator. Rejects if it is not there yet. */
   find(): Promise<CoordinatorAddress>
   /** Proves the rank of this process, if the launcher can `confirm` that. Otherwise only members know the coordinator's key. */
-  readonly token?: string | undefined
-  /** The `token` of all ranks, if ranks of other jobs may come to the same address. */
-  readonly job?: string | undefined
+  readonly token?: string
+  /** Tells this job from others that meet at the same place. A launcher's store belongs to one job, and needs none. */
+  readonly job?: string
   confirms?(rank: number, token: string): Promise<boolean>
   /** All have come, or nobody will. */
   close?(): Promise<void>
@@ -47,20 +47,18 @@ export async function createRendezvous(
   wanted: string | undefined,
 ): Promise<readonly [RankPlace, Rendezvous]> {
   if (meeting.kind === 'pmi') return throughStore(meeting.at, place, wanted)
-  const isFile = meeting.kind === 'file'
-  return [place as RankPlace, isFile ? inFile(meeting, wanted) : atAddress(meeting, `${name} ${job}`)]
+  if (meeting.kind === 'file') return [place as RankPlace, { ...inFile(meeting, wanted), job: `${name} ${job}` }]
+  // The spare ports of two jobs may overlap, and torchrun often gives both the same name.
+  const identity = `${name} ${job}${meeting.ports === undefined ? '' : ` ${meeting.port}`}`
+  return [place as RankPlace, { ...atAddress(meeting, identity), job: identity }]
 }
 
 /** All ranks know the address of rank 0 and a secret. With `job` in the keys, two jobs that take the same port never mix. */
 function atAddress(meeting: AddressMeeting, job: string): Rendezvous {
   const { host, port, ports = 1, isWide, secret } = meeting
-  // The ports of two jobs may overlap, and torchrun often gives both the same name. Without encryption, only the token tells them apart.
-  const token = ports > 1 ? `${job} ${port}` : undefined
-  const keys = keysFrom(secret, token ?? job)
+  const keys = keysFrom(secret, job)
   const all = Array.from({ length: ports }, (_, index) => port + index).filter((each) => each < 65_536)
   return {
-    token,
-    job: token,
     async bindings() {
       const [first = host, ...further] = await addressesOf(meeting).catch(() => [])
       const own = new Set(outsideInterfaces().map(({ address }) => address))

@@ -83,7 +83,7 @@ describe('other launchers', () => {
       'srun, at the first node of the step',
       { ...SLURM, ...SECRET },
       { rank: 5, size: 6 },
-      { kind: 'address', host: 'n001', port: 61449, secret: { text }, isSlurmNode: true },
+      { kind: 'address', host: 'n001', port: 61449, ports: 8, secret: { text }, isSlurmNode: true },
     ],
     [
       'srun --resv-ports',
@@ -107,7 +107,7 @@ describe('other launchers', () => {
       'srun --mpi=pmix, as srun without PMI',
       { ...SLURM, ...SECRET, PMIX_RANK: '5', PMIX_NAMESPACE: 'slurm.pmix.8.1' },
       { rank: 5, size: 6 },
-      { kind: 'address', host: 'n001', port: 61449, secret: { text }, isSlurmNode: true },
+      { kind: 'address', host: 'n001', port: 61449, ports: 8, secret: { text }, isSlurmNode: true },
     ],
     [
       'torchrun, one port above its own',
