@@ -127,8 +127,8 @@ export class PendingDepartures {
       endpoint.departed(rank, { how, detail: `${detail}${lost}` })
     }
     this.#open++
-    // If the job ends, SIGTERM has come before, but Node reads signals last. An uncaught error would end the process before its listener runs.
-    if (process.listenerCount('SIGTERM') > 0) void nextTurn().then(nextTurn).then(conclude)
+    // If the job ends, a signal has come before, but Node reads signals last. An uncaught error would end the process before the listener runs.
+    if (process.listenerCount('SIGTERM') + process.listenerCount('SIGINT') > 0) void nextTurn().then(nextTurn).then(conclude)
     else conclude()
   }
 

@@ -43,11 +43,12 @@ const IN_TERMINAL = [
 
 const ready = (run: Run) => run.until(/(ready[^]*){2}/)
 
-describe('the SIGTERM that ends a failed job', () => {
-  it('reaches its listener before an operation fails for the rank that has gone @more', async () => {
-    const { code, stdout } = await new Run(['-n', '2', '--no-label', program('signal-first.mjs')]).ended
-    expect([code, stdout]).to.deep.equal([3, 'saved\n'])
-  })
+describe('the signal that ends a job', () => {
+  for (const [signal, status] of Object.entries({ SIGTERM: 3, SIGINT: 130 }))
+    it(`reaches its listener before an operation fails for a rank that has gone: ${signal} @more`, async () => {
+      const { code, stdout } = await new Run(['-n', '2', '--no-label', program('signal-first.mjs'), signal]).ended
+      expect([code, stdout]).to.deep.equal([status, 'saved\n'])
+    })
 })
 
 describe('signals to zmpirun', () => {

@@ -1,12 +1,16 @@
-// Rank 1 fails while rank 0 computes. So SIGTERM and the news of that failure both wait for rank 0, whose receive nothing catches.
+// Rank 1 ends while rank 0 computes. So the signal and the news of that end both wait for rank 0, whose receive nothing catches.
+//   signal-first.mjs SIGTERM|SIGINT
 import { world } from 'zmpi'
 
+const [signal] = process.argv.slice(2)
 await world.barrier()
 if (world.rank === 1) {
   await world.receive(0)
-  process.exit(3)
+  if (signal === 'SIGTERM') process.exit(3)
+  process.kill(process.ppid, signal)
+  await world.receive(0)
 }
-process.on('SIGTERM', () => {
+process.on(signal, () => {
   console.log('saved')
   process.exit()
 })
