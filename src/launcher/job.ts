@@ -19,7 +19,7 @@ import { describeDeath, describeEnd, jobError, nameRank } from './report.ts'
 import { leftoversWarning, unawaitedWarnings, type Speaker } from './report.ts'
 import { Roster } from './roster.ts'
 import { StdinForwarder } from './stdin.ts'
-import { JobFailure, SignalEscalation } from './verdict.ts'
+import { JobFailure, SignalEscalation, leavesTimeToSave } from './verdict.ts'
 
 export interface JobRequest {
   readonly options: Pick<LaunchOptions, 'timeout' | 'killGrace' | 'strict' | 'lease'>
@@ -530,7 +530,7 @@ export class Job {
     this.#record(rank).markGone()
     const { first: failure } = this.#failure
     // After a failure, only its own stack trace is shown. Those of other ranks are most likely consequences.
-    if (failure === undefined || failure.kind === 'interrupted') await this.#request.output.release(rank)
+    if (failure === undefined || leavesTimeToSave(failure)) await this.#request.output.release(rank)
     else if ('rank' in failure && failure.rank === rank) {
       await this.#failure.observed
       this.#failure.report()

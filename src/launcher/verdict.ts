@@ -34,7 +34,8 @@ const TABLED: ReadonlySet<FailureCause['kind']> = new Set(['process', 'broken', 
 const UNSAVED =
   'the ranks are killed before they have saved their state, so the same command goes on from an earlier save'
 
-function leavesTimeToSave(failure: FailureCause | undefined): boolean {
+/** No rank has failed: the job is ended from outside. */
+export function leavesTimeToSave(failure: FailureCause | undefined): boolean {
   return failure?.kind === 'interrupted' || failure?.kind === 'timeout'
 }
 

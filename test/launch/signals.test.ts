@@ -49,6 +49,14 @@ describe('the signal that ends a job', () => {
       const { code, stdout } = await new Run(['-n', '2', '--no-label', program('signal-first.mjs'), signal]).ended
       expect([code, stdout]).to.deep.equal([status, 'saved\n'])
     })
+
+  it('shows the error of a listener that cannot save, also at the time limit @more', async () => {
+    const script =
+      "process.on('SIGTERM', () => require('fs').writeFileSync('/dev/full', 'x')); setInterval(() => {}, 1000)"
+    const { code, stderr } = await new Run(['-n', '1', '--timeout', '4', process.execPath, '-e', script]).ended
+    expect(code).to.equal(110)
+    expect(stderr).to.include('ENOSPC')
+  })
 })
 
 describe('signals to zmpirun', () => {
