@@ -117,6 +117,8 @@ export class PendingDepartures {
     if (endpoint === undefined) return
     const limit = new Countdown(PATIENCE)
     const conclude = (): void => {
+      // This rank may have ended communication meanwhile.
+      if (this.#options.endpoint() === undefined) return void this.#open--
       const missing = (sent ?? 0) - endpoint.peers.get(rank).messagesReceived
       if (how !== 'failed' && missing > 0 && !limit.isOver()) {
         setTimeout(conclude, PAUSE).unref()
@@ -127,8 +129,9 @@ export class PendingDepartures {
       endpoint.departed(rank, { how, detail: `${detail}${lost}` })
     }
     this.#open++
-    // If the job ends, a signal has come before, but Node reads signals last. An uncaught error would end the process before the listener runs.
-    if (process.listenerCount('SIGTERM') + process.listenerCount('SIGINT') > 0) void nextTurn().then(nextTurn).then(conclude)
+    // If the job ends, its signal has come first. But Node reads signals last, and an uncaught error would keep the listener from running.
+    const hasListener = process.listenerCount('SIGTERM') + process.listenerCount('SIGINT') > 0
+    if (hasListener) void nextTurn().then(nextTurn).then(conclude)
     else conclude()
   }
 

@@ -47,7 +47,7 @@ const ATTEMPT = 15_000
 const CAUSES = 'it may have failed before (see what it printed), or a firewall keeps this process out'
 
 const environment = process.env
-const isGiven = Boolean(environment['ZMPI_RENDEZVOUS'])
+const isPlaceNamed = Boolean(environment['ZMPI_RENDEZVOUS'])
 const wanted = environment['ZMPI_INTERFACE'] || undefined
 
 /** The rank's process, and this process as its agent once the coordinator has welcomed it. */
@@ -344,7 +344,7 @@ async function tryEndpoints(
   } catch (error) {
     const errors: unknown[] = (error as AggregateError).errors
     // Another job is only in the way at a place that the user has named.
-    const reason = errors.find((one) => one instanceof CoordinatorRefusal || (one instanceof OtherJob && isGiven))
+    const reason = errors.find((one) => one instanceof CoordinatorRefusal || (one instanceof OtherJob && isPlaceNamed))
     if (reason !== undefined) throw reason
   } finally {
     for (const connection of connections) if (connection !== chosen) connection.close()

@@ -88,7 +88,7 @@ export interface Registrant {
   readonly instance: string
   /** Proves the rank, where the launcher can confirm it. */
   readonly token: string
-  /** See `Rendezvous`. */
+  /** Tells its job from others that meet at the same place. */
   readonly job?: string | undefined
   readonly pid: number
   /** The host's name, and an id that only processes share that see each other's memory and processes. */
@@ -114,7 +114,7 @@ export type Order =
   /** `code`, to a proxy: its rank may exit with this code instead. */
   | { readonly type: 'signal'; readonly signal: NodeJS.Signals; readonly code?: number | undefined }
   | { readonly type: 'beat' }
-  /** The agent is not needed any more. */
+  /** The agent is not needed any more. As the answer to `register`: it belongs to another job. */
   | { readonly type: 'goodbye' }
   // To the agent of a host:
   | { readonly type: 'prepare'; readonly script: HostScript }
