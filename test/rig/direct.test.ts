@@ -1,5 +1,6 @@
 /** Ranks that srun or mpiexec itself starts on three hosts: nobody has called zmpirun. */
 import { expect } from 'chai'
+import { mkdtempSync, readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { program as directProgram } from '../direct/launched.ts'
@@ -38,6 +39,17 @@ describeSlurm('three hosts, without zmpirun', (rig) => {
     expect(await job.ended, job.stderr).not.to.equal(0)
     expect(job.stderr).to.match(/^0: zmpi: rank 0 on h1 .*\n.*\n0:   \| Error: the pump is dry$/m)
     expect(await rig.hosts.leftovers()).to.deep.equal([])
+  })
+
+  it('save their work on all nodes when the job is cancelled, also in a listener of once', async () => {
+    const directory = mkdtempSync(join(rig.hosts.directory, 'saves-'))
+    const srun = ['srun', '-Q', '--mpi=pmi2', '--job-name=saves', `--chdir=${directory}`, ...THREE]
+    const job = rig.command([...srun, NODE, program('save.mjs'), 'once'])
+    await job.until('met', 6)
+    rig.slurm.ask('scancel', '--name=saves')
+    await job.ended
+    expect(await rig.hosts.leftovers()).to.deep.equal([])
+    expect(readdirSync(directory), job.stderr).to.have.length(6)
   })
 
   for (const [title, mpi, environment] of [

@@ -1,8 +1,8 @@
-// All ranks meet and wait. One that gets SIGTERM needs a second to save its work.
+// All ranks meet and wait. One that gets SIGTERM needs a second to save its work.   save.mjs [once]
 import { writeFileSync } from 'node:fs'
 import { world } from '../../../dist/lib/api/index.js'
 
-process.on('SIGTERM', () => {
+process[process.argv[2] ?? 'on']('SIGTERM', () => {
   setTimeout(() => {
     writeFileSync(`saved-${world.rank}`, '')
     process.exit()
