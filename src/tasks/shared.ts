@@ -96,12 +96,17 @@ class LockCalls {
     }
   }
 
+  /** If it is time to leave the lock to another rank, returns a promise for the end of that. @param isWanted such a rank waits */
+  yield(isWanted: boolean): Promise<unknown> | undefined {
+    if (!isWanted || performance.now() - this.#yielded <= YIELD_PERIOD) return undefined
+    this.#yielded = performance.now()
+    return pause(YIELD)
+  }
+
   /** The first call is over. @param isWanted another rank waits for the lock */
   next(isWanted: boolean): void {
-    if (isWanted && performance.now() - this.#yielded > YIELD_PERIOD) {
-      this.#yielded = performance.now()
-      return void pause(YIELD).then(() => this.next(false))
-    }
+    const yielding = this.yield(isWanted)
+    if (yielding !== undefined) return void yielding.then(() => this.next(false))
     const [begin] = this.#waiting
     this.#hasFirst = begin !== undefined
     if (begin !== undefined && this.#waiting.delete(begin)) begin()
@@ -116,7 +121,7 @@ export async function lock(communicator: Communicator = world): Promise<Lock> {
   /** Gives the lock back that this rank has. */
   let held: Release | undefined
   const calls = new LockCalls()
-  /** @param later the calls that wait for this release */
+  /** @param later the calls that wait for this release. None do after `tryAcquire` */
   const releaseOf = ({ lostBy }: { readonly lostBy?: number }, later?: LockCalls): Release => {
     const release = async (): Promise<void> => {
       if (held !== release) return
@@ -127,6 +132,8 @@ export async function lock(communicator: Communicator = world): Promise<Lock> {
       } finally {
         later?.next(isWanted)
       }
+      // The next `tryAcquire` does not wait, so its release does.
+      if (later === undefined) await calls.yield(isWanted)
     }
     return (held = Object.assign(release, { lostBy: lostBy === undefined ? undefined : lostBy % world.size }))
   }

@@ -109,7 +109,8 @@ describe('shared state', function () {
 
   it('gives a lock to the calls of a rank in their order, and leaves it to another rank that waits', async () => {
     const { stdout, stderr, code } = await zmpirun(['-n', '2', '--no-label', program('lock-turns.ts')])
-    expect([stderr, stdout, code]).to.deep.equal(['', 'a b c\nleft the lock to the rank that waits\n', 0])
+    const lines = 'a b c\nleft the lock to the rank that waits\npaused after a lock that was tried\n'
+    expect([stderr, stdout, code]).to.deep.equal(['', lines, 0])
   })
 
   it('lets functions of one rank take turns with a lock @more', async () => {

@@ -3,7 +3,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises'
 import { world } from 'zmpi'
 import { lock, sharedArray } from 'zmpi/shared'
 
-const [mutex, wanted] = [await lock(), await lock()]
+const [mutex, wanted, tried] = [await lock(), await lock(), await lock()]
 const isOver = await sharedArray(Int32Array, 1)
 
 if (world.rank === 0) {
@@ -22,8 +22,8 @@ if (world.rank === 0) {
   await Promise.all([other?.(), run('c'), ...calls])
   console.log(order.join(' '))
 
-  const release = await wanted.acquire()
-  await world.sendReceive('the lock is taken', 1, 1)
+  const [release, releaseTried] = [await wanted.acquire(), await tried.tryAcquire()]
+  await world.sendReceive('the locks are taken', 1, 1)
   await release()
   const again = wanted.acquire()
   const between = await wanted.tryAcquire()
@@ -31,10 +31,16 @@ if (world.rank === 0) {
   await between?.()
   // It gets the lock although the other rank does not take it.
   await again.then((last) => last())
+
+  // A loop of `tryAcquire` has no other wait than its release.
+  let hasPaused = false
+  setTimeout(() => (hasPaused = true), 1)
+  await releaseTried?.()
+  console.log(hasPaused ? 'paused after a lock that was tried' : 'could try again at once')
   Atomics.store(isOver, 0, 1)
 } else {
   await world.receive(0)
-  const waiting = wanted.run(() => {})
+  const waiting = Promise.all([wanted.run(() => {}), tried.run(() => {})])
   await world.send('this rank waits', 0)
   while (Atomics.load(isOver, 0) === 0);
   await waiting
