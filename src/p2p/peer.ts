@@ -99,7 +99,8 @@ export class Peer extends Connection {
 
   /** Resolves when the peer has taken all that was sent to it, or has left. */
   flush(): Promise<void> {
-    if (this.sequenceOut === 0 || this.departure !== undefined) return Promise.resolve()
+    // The sequence number is 0 again after 2^32 packets.
+    if ((this.sequenceOut === 0 && this.messagesSent === 0) || this.departure !== undefined) return Promise.resolve()
     return new Promise((resolve) => {
       this.#flushed = resolve
       this.#messagesAsked = this.messagesSent

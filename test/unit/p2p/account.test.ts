@@ -28,4 +28,17 @@ describe('account of messages', () => {
       confirmed: [],
     })
   })
+
+  it('goes on after 2 ** 32 packets, and waits for the last ones', async () => {
+    const rank = new RankWithPeer(new SilentTransport())
+    Object.assign(rank.endpoint.peers.get(PEER), { sequenceOut: 2 ** 32 - 1, sequenceIn: 2 ** 32 - 1 })
+    await rank.send(1)
+    const finished = rank.endpoint.finish()
+    await new Promise((resolve) => setImmediate(resolve))
+    expect(rank.sent(Kind.flush).map(({ sequence }) => sequence)).to.deep.equal([0])
+    rank.arrive({ kind: Kind.credit, sequence: 2 ** 32 - 1 })
+    rank.arrive({ kind: Kind.flushed, sequence: 0 })
+    await finished
+    expect(rank.lost).to.deep.equal([])
+  })
 })
