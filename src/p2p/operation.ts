@@ -206,9 +206,11 @@ export class CallSites {
   }
 }
 
+const LIKE = ', like the one before'
+
 export function likeTheOneBefore(site: CallSite | undefined): string | undefined {
   const like = describeCallSite(site)
-  return like === undefined ? undefined : `${like}, like the one before`
+  return like === undefined ? undefined : like + LIKE
 }
 
 /** A number for a kind of calls; a few may share it, but no two operations with the same peer and tag. */
@@ -297,7 +299,8 @@ export function waitText(waiting: DescribedWait, cause: Cause, queued: string, s
   const { scope, tag, operation } = waiting
   const process = 'peer' in waiting ? waiting.peer.rank : waiting.source
   const peer = cause.peer ?? (process === ANY_SOURCE ? undefined : scope.rankOf(process))
-  const message = `${describeWaiting(waiting, site)} ${cause.text}${queued === '' ? '' : `; ${queued}`}`
+  const subject = describeWaiting(waiting, site) + (site?.endsWith(LIKE) === true ? ',' : '')
+  const message = `${subject} ${cause.text}${queued === '' ? '' : `; ${queued}`}`
   const error = new MpiError(cause.code, message, {
     ...callFacts(operation, scope),
     ...(peer === undefined ? {} : { peer }),

@@ -166,7 +166,7 @@ for (const { name, open } of NETWORKS.filter((network) => !network.name.includes
       )
       for (const text of texts)
         expect(text).to.match(
-          /^\w+[ (].*\) at communicators\.test\.\w+:\d+(, like the one before)?:? .*rank 1 has ended/,
+          /^\w+[ (].*\) at communicators\.test\.\w+:\d+(, like the one before[,:]|:)? .*rank 1 has ended/,
         )
       expect(texts.filter((text) => text.includes('like the one before')).length).to.be.greaterThan(60)
     })
