@@ -133,7 +133,7 @@ describe('ranks that know each other by variables @more', function () {
         [0, 1, 2].map((rank) => ({ ...torchrun(rank), ...SECRET })),
       )
 
-    for (const [signal, code] of Object.entries({ SIGTERM: 143, SIGINT: 130 }))
+    for (const [signal, code] of Object.entries({ SIGTERM: 143, SIGINT: 130, SIGHUP: 129 }))
       for (const whom of ['all', 'first'])
         it(`if the launcher sends ${signal} to ${whom}`, async () => {
           const ended = await saving(signal, whom)

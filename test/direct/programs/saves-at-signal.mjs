@@ -6,7 +6,9 @@ function endSave() {
   console.log('saved')
   process.exit()
 }
-process.once(signal, () => setTimeout(endSave, 1500))
+// After SIGHUP to a proxy, its rank gets SIGTERM.
+process.on('SIGHUP', () => {})
+process.once(signal === 'SIGHUP' ? 'SIGTERM' : signal, () => setTimeout(endSave, 1500))
 setInterval(() => {}, 1000)
 const pids = await world.gather(process.pid)
 if (how === 'fails' && world.rank === 0) process.exit(3)
