@@ -163,6 +163,7 @@ export class Job {
     if (!this.#runs.goOn(this.#failure.first)) await this.#releaseState()
     await this.#agent.close()
     this.#failure.report()
+    this.#failure.reportOthers()
     // After a failure, unreceived messages are most likely its consequence.
     if (this.#failure.first === undefined)
       for (const text of [...unawaitedWarnings(this.#records), leftoversWarning(leftovers, this.#speaker)])
@@ -529,7 +530,7 @@ export class Job {
     await this.#record(rank).output
     this.#record(rank).markGone()
     const { first: failure } = this.#failure
-    // After a failure, only its own stack trace is shown. Those of other ranks are most likely consequences.
+    // After a failure, the stack traces of other ranks stay held back, because most of them are consequences.
     if (failure === undefined || leavesTimeToSave(failure)) await this.#request.output.release(rank)
     else if ('rank' in failure && failure.rank === rank) {
       await this.#failure.observed

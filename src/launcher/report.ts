@@ -72,6 +72,31 @@ export function failureBlock(facts: FailureFacts): string {
   return [`${speaker}: ${where}${what}`, ...below.map((line) => `  ${line}`), ''].join('\n')
 }
 
+/** The words of a rank that has ended. */
+interface RankWords {
+  readonly rank: number
+  readonly lastWords: FailureFacts['lastWords']
+}
+
+/**
+ * The uncaught errors of other ranks that the first failure does not explain, such as that of a listener of SIGTERM that could not save.
+ * Errors of one line of the program count as one. Those of zmpi's operations are consequences.
+ */
+export function otherErrors(first: FailureFacts['lastWords'], others: readonly RankWords[]): readonly string[] {
+  const byPlace = new Map<string | undefined, { readonly words: readonly string[]; readonly ranks: number[] }>()
+  for (const { rank, lastWords } of others) {
+    if (lastWords.alreadyShown || lastWords.lines.some((line) => /\bMpiError\b/.test(line))) continue
+    const words = shortenStack(lastWords.lines)
+    const place = placeOfError(words)
+    if (!byPlace.has(place)) byPlace.set(place, { words, ranks: [] })
+    byPlace.get(place)?.ranks.push(rank)
+  }
+  if (showsError(first)) byPlace.delete(placeOfError(shortenStack(first.lines)))
+  return [...byPlace.values()].map(({ words, ranks }) =>
+    [`${ranksText(ranks)} also ended, by another error:`, ...words].join('\n  | '),
+  )
+}
+
 /** The error by which a program learns that its job has failed. @param lines the last ones of the rank that has failed */
 export function jobError(failure: FailureCause, lines: readonly string[] = []): MpiError {
   const lastWords = { lines: [], alreadyShown: true }

@@ -11,7 +11,7 @@ import { within } from '../wait-limits.ts'
 import { Observer, type ObserverOptions } from './diagnosis.ts'
 import { originOf, suspectsOf, type FailureCause, type RankRecord } from './ending.ts'
 import type { Output } from './output.ts'
-import { failureBlock, wordsOfUncaught, type Speaker } from './report.ts'
+import { failureBlock, otherErrors, wordsOfUncaught, type FailureFacts, type Speaker } from './report.ts'
 
 interface JobFailureOptions extends Pick<ObserverOptions, 'records' | 'post' | 'silence'> {
   readonly output: Output
@@ -158,16 +158,25 @@ export class JobFailure {
     return true
   }
 
-  /** Prints the report, once. Nothing if the user knows, or the reader of the output has had enough. */
-  report(): void {
+  /** The failure, unless the user knows of it, or the reader of the output has had enough. */
+  get #toReport(): FailureCause | undefined {
     const failure = this.first
+    const isBroken = failure?.kind === 'output' && failure.error.code === 'EPIPE'
+    return failure?.kind === 'interrupted' || failure?.kind === 'moved' || isBroken ? undefined : failure
+  }
+
+  #lastWordsOf(rank: RankRecord | undefined): FailureFacts['lastWords'] {
+    return rank?.uncaught === undefined ? this.#options.output.lastWords(rank?.rank) : wordsOfUncaught(rank.uncaught)
+  }
+
+  /** Prints the report, once. */
+  report(): void {
+    const failure = this.#toReport
     if (failure === undefined || this.#isReported) return
     this.#isReported = true
-    const isBroken = failure.kind === 'output' && failure.error.code === 'EPIPE'
-    if (failure.kind === 'interrupted' || failure.kind === 'moved' || isBroken) return
     const { records, output, speaker } = this.#options
     const rank = 'rank' in failure ? records[failure.rank] : undefined
-    const lastWords = rank?.uncaught === undefined ? output.lastWords(rank?.rank) : wordsOfUncaught(rank.uncaught)
+    const lastWords = this.#lastWordsOf(rank)
     const facts = {
       failure,
       rank,
@@ -178,6 +187,18 @@ export class JobFailure {
       late: this.#late,
     }
     output.notice(failureBlock(facts))
+  }
+
+  /** Prints the errors that the report leaves out, but does not explain. Call it when all ranks have ended. */
+  reportOthers(): void {
+    const failure = this.#toReport
+    if (failure === undefined) return
+    const { records, output, speaker } = this.#options
+    const first = 'rank' in failure ? records[failure.rank] : undefined
+    const others = records
+      .filter((one) => one !== first)
+      .map(({ rank }) => ({ rank, lastWords: output.lastWords(rank) }))
+    for (const text of otherErrors(this.#lastWordsOf(first), others)) output.notice(`${speaker}: warning: ${text}`)
   }
 
   stop(): void {

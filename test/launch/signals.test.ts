@@ -57,6 +57,14 @@ describe('the signal that ends a job', () => {
     expect(code).to.equal(110)
     expect(stderr).to.include('ENOSPC')
   })
+
+  it('shows the error of listeners that cannot save after the failure of another rank, once @more', async () => {
+    const { code, stderr } = await new Run(['-n', '3', '--oversubscribe', program('cannot-save.mjs')]).ended
+    expect(code).to.equal(3)
+    expect(stderr).to.match(
+      /^zmpirun: rank 1 .* exited with code 3\n[^]*\nzmpirun: warning: ranks 0, 2 also ended, by another error:\n {2}\| Error: ENOSPC.*\n.*cannot-save\.mjs:\d+:\d+\)\n$/,
+    )
+  })
 })
 
 describe('signals to zmpirun', () => {

@@ -1,5 +1,11 @@
 import { expect } from 'chai'
-import { failureBlock, jobError, leftoversWarning, type FailureFacts } from '../../../src/launcher/report.ts'
+import {
+  failureBlock,
+  jobError,
+  leftoversWarning,
+  otherErrors,
+  type FailureFacts,
+} from '../../../src/launcher/report.ts'
 
 const RANK = { rank: 3, host: 'h2', isLocal: false, pid: 812, command: 'node ring.ts' }
 const WITHOUT: Omit<FailureFacts, 'failure'> = {
@@ -219,5 +225,33 @@ describe('leftoversWarning', () => {
       '  next: let every rank call barrier(), not only some',
     ])
     expect(leftoversWarning({ ...NONE, absent }, 'zmpirun')).to.not.include('next:')
+  })
+})
+
+describe('otherErrors', () => {
+  const uncaught = (error: string, line: number): FailureFacts['lastWords'] => ({
+    lines: [error, `    at /app/ring.ts:${line}:5`, '    at node:internal/main:1:1', '', 'Node.js v20.20.2'],
+    alreadyShown: false,
+  })
+  const of = (first: FailureFacts['lastWords'], ...others: FailureFacts['lastWords'][]): readonly string[] =>
+    otherErrors(
+      first,
+      others.map((lastWords, rank) => ({ rank, lastWords })),
+    )
+
+  it('shows one error for each other line of the program, with its ranks', () => {
+    const others = [uncaught('Error: full 0', 9), uncaught('TypeError: no', 7), uncaught('Error: full 2', 9)]
+    expect(of(uncaught('Error: boom', 3), ...others)).to.deep.equal([
+      'ranks 0, 2 also ended, by another error:\n  | Error: full 0\n  |     at /app/ring.ts:9:5',
+      'rank 1 also ended, by another error:\n  | TypeError: no\n  |     at /app/ring.ts:7:5',
+    ])
+  })
+
+  it('leaves out the error of the first failure, its consequences, and what the user has seen', () => {
+    const first = uncaught('Error: no file 3', 3)
+    const consequence = uncaught('MpiError: receive(source 3) cannot complete: rank 3 has failed', 9)
+    const printed = { ...uncaught('Error: printed', 7), alreadyShown: true }
+    expect(of(first, uncaught('Error: no file 0', 3), consequence, printed)).to.deep.equal([])
+    expect(of({ ...first, alreadyShown: true }, uncaught('Error: no file 0', 3))).to.deep.equal([])
   })
 })
