@@ -2,6 +2,7 @@
  * Everything that zmpi needs of Node beyond its documented interfaces. Nothing else in zmpi uses private fields of Node or such side
  * effects. Each function says why there is no other way. A test fails if a new version of Node changes one of them.
  */
+import type { Session } from 'node:inspector'
 import Module from 'node:module'
 import type { Socket } from 'node:net'
 import { createContext, runInContext, Script } from 'node:vm'
@@ -131,37 +132,42 @@ interface RemoteValue {
 }
 type Properties = readonly { readonly name: string; readonly value?: RemoteValue }[]
 
-/**
- * Looks into this process with Node's inspector, which takes some milliseconds. Returns the classes that the functions see, and the URLs
- * of loaded modules that define a class of that name.
- *
- * An error from another rank must be an instance of the program's own class. Only `[[Scopes]]` leads to a class that is not exported.
- * The inspector reaches values only from a global object, so that has one more symbol until this function returns.
- */
-export function findClasses(
-  name: string,
-  near: readonly unknown[],
-): { readonly classes: unknown[]; readonly urls: string[] } {
+/** Calls a method of the inspector. Within one thread, the answer comes before the call returns. */
+type Post = <T>(method: string, parameters?: object) => Partial<T>
+
+function withInspector<R>(use: (post: Post, session: Session) => R): R {
   const session = new (process.getBuiltinModule('node:inspector').Session)()
-  /** Within one thread, the answer comes before the call returns. */
-  const post = <T>(method: string, parameters: object = {}): Partial<T> => {
+  const post: Post = (method, parameters = {}) => {
     let answer = {}
     session.post(method, parameters, (_error, result) => (answer = result ?? {}))
     return answer
   }
-  const propertiesOf = (value: RemoteValue | undefined) =>
-    post<{ result: Properties; internalProperties: Properties }>('Runtime.getProperties', {
-      objectId: value?.objectId ?? '',
-      ownProperties: true,
-    })
+  session.connect()
+  try {
+    return use(post, session)
+  } finally {
+    session.disconnect()
+  }
+}
+
+/**
+ * The classes with this source text that the functions see.
+ *
+ * An error from another rank must be an instance of the program's own class. Only `[[Scopes]]` in Node's inspector leads to a class that
+ * is not exported. The inspector reaches values only from a global object, so that has one more symbol until this function returns.
+ */
+export function classesSeenBy(functions: readonly unknown[], source: string): unknown[] {
   const key = Symbol.for('zmpi.inspected')
   const inspected = `globalThis[Symbol.for('zmpi.inspected')]`
   const classes: unknown[] = []
-  session.connect()
-  Reflect.defineProperty(globalThis, key, { value: { near, classes }, configurable: true })
-  try {
-    for (const index of near.keys()) {
-      const expression = `${inspected}.near[${index}]`
+  const search = (post: Post): void => {
+    const propertiesOf = (value: RemoteValue | undefined) =>
+      post<{ result: Properties; internalProperties: Properties }>('Runtime.getProperties', {
+        objectId: value?.objectId ?? '',
+        ownProperties: true,
+      })
+    for (const index of functions.keys()) {
+      const expression = `${inspected}.functions[${index}]`
       const { internalProperties = [] } = propertiesOf(
         post<{ result: RemoteValue }>('Runtime.evaluate', { expression }).result,
       )
@@ -170,28 +176,38 @@ export function findClasses(
         // All functions see it. It is large, and has no class of a module.
         if (scope?.description === 'Global') continue
         for (const { value } of propertiesOf(scope).result ?? [])
-          if (value?.description?.startsWith('class') === true)
+          if (value?.description === source)
             post('Runtime.callFunctionOn', {
               objectId: value.objectId,
               functionDeclaration: `function () { ${inspected}.classes.push(this) }`,
             })
       }
     }
-    if (classes.some((value) => (value as { readonly name: string }).name === name)) return { classes, urls: [] }
-    const scripts: { readonly scriptId: string; readonly url: string }[] = []
-    session.on('Debugger.scriptParsed', ({ params }) => scripts.push(params))
-    post('Debugger.enable')
-    const found = scripts.filter(({ scriptId, url }) => {
-      if (!url.startsWith('file:')) return false
-      const { result = [] } = post<{ result: unknown[] }>('Debugger.searchInContent', {
-        scriptId,
-        query: `class ${name}`,
-      })
-      return result.length > 0
-    })
-    return { classes, urls: found.map(({ url }) => url) }
+  }
+  if (functions.length === 0) return classes
+  Reflect.defineProperty(globalThis, key, { value: { functions, classes }, configurable: true })
+  try {
+    withInspector(search)
+    return classes
   } finally {
     Reflect.deleteProperty(globalThis, key)
-    session.disconnect()
   }
+}
+
+/**
+ * The URLs of the loaded ES modules that have this text. In a program of thousands of modules, that takes half a second.
+ *
+ * To import a module that the program has not loaded would run it. Only Node's debugger has a list of the loaded ones.
+ */
+export function modulesWith(text: string): string[] {
+  return withInspector((post, session) => {
+    const scripts: { readonly scriptId: string; readonly url: string; readonly isModule?: boolean | undefined }[] = []
+    session.on('Debugger.scriptParsed', ({ params }) => scripts.push(params))
+    post('Debugger.enable')
+    const sourceOf = (scriptId: string): string =>
+      post<{ scriptSource: string }>('Debugger.getScriptSource', { scriptId }).scriptSource ?? ''
+    return scripts.flatMap(({ scriptId, url, isModule }) =>
+      isModule === true && url.startsWith('file:') && sourceOf(scriptId).includes(text) ? url : [],
+    )
+  })
 }

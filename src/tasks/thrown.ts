@@ -3,9 +3,10 @@
  * properties of an error, but only the classes of the language. So the names and the source texts of its classes travel along, and the
  * caller's process looks its own copies of them up. The same holds for the errors within it, such as its cause.
  */
+import { createRequire, isBuiltin } from 'node:module'
 import { inspect, types } from 'node:util'
 import { readOr } from '../errors.ts'
-import { findClasses } from '../node-internals.ts'
+import { classesSeenBy, modulesWith } from '../node-internals.ts'
 import { TIME_TO_FAIL } from '../protocol/control.ts'
 import { within } from '../wait-limits.ts'
 import { keepsClass, KNOWN_KEYS } from '../wire/error-fields.ts'
@@ -25,14 +26,16 @@ interface ErrorDetails {
   readonly error: Error
   /** Its class and the parents of that, without `Error`. */
   readonly classes: readonly ClassText[]
-  /** Properties that are not enumerable, and the values of its classes' getters, which may read private fields. */
+  /** Properties that are not enumerable or are inherited. Those of its classes' getters may come from private fields. */
   readonly hidden: ReadonlyMap<string, unknown>
 }
 
-type ClassText = readonly [name: string, source: string]
+/** A module of CommonJS or of Node that exports a class. Without a key, the class is all that it exports. */
+type Export = readonly [module: string, key?: string]
+type ClassText = readonly [name: string, source: string, exports: readonly Export[]]
 type ErrorClass = new (...values: never[]) => Error
 
-/** By the texts of their names and sources. */
+/** By their `ClassText` and those of their parents. */
 const known = new Map<string, Promise<ErrorClass>>()
 
 /** If a message cannot carry one of the values, the error about that value, by a name that its caller knows. Else the error itself. */
@@ -60,17 +63,17 @@ export function describeThrown(thrown: unknown, rank: number, place: string): Th
   const errors = new Set([thrown].filter(isError))
   // The loop also reaches the errors that it adds.
   for (const error of errors) {
-    const { classes, getters } = ancestryOf(Object.getPrototypeOf(error) as object | null)
+    const { classes, inherited } = ancestryOf(Object.getPrototypeOf(error) as object | null)
     const hidden = new Map<string, unknown>()
-    for (const key of getters) {
+    for (const key of inherited) {
       const got = readOr(undefined, () => Reflect.get(error, key) as unknown)
       if (got !== undefined && isCarried(got)) hidden.set(key, got)
     }
     for (const key of Object.getOwnPropertyNames(error)) {
       const { value: own, enumerable }: PropertyDescriptor = Object.getOwnPropertyDescriptor(error, key) ?? {}
       const isHidden = enumerable === false && !KNOWN_KEYS.includes(key)
-      if (isHidden && (isError(own) || isCarried(own))) hidden.set(key, sendable(own, copies))
-      for (const inner of readOr(false, () => Array.isArray(own)) ? (own as unknown[]) : [own])
+      if (isHidden && hasData(own)) hidden.set(key, sendable(own, copies))
+      for (const inner of isPlain(own) ? readOr([], () => Object.values(own)) : [own])
         if (isError(inner) && errors.size < MOST_ERRORS) errors.add(inner)
     }
     const sent = (error === thrown ? value : sendable(error, copies)) as Error
@@ -107,8 +110,8 @@ export async function reviveUncaught(item: Item): Promise<{ readonly cause?: unk
 
 /** All errors of one class share these facts. */
 interface Ancestry extends Pick<ErrorDetails, 'classes'> {
-  /** The keys of the getters of those classes. */
-  readonly getters: readonly string[]
+  /** The keys of those classes' getters and values, such as the `status` that all errors of a class have. */
+  readonly inherited: readonly string[]
 }
 
 const ancestries = new WeakMap<object, Ancestry>()
@@ -119,30 +122,67 @@ function ancestryOf(own: object | null): Ancestry {
   const prototypes: object[] = []
   for (let next = own; next !== null; next = Object.getPrototypeOf(next) as object | null) prototypes.push(next)
   const classes: ClassText[] = []
-  const getters: string[] = []
+  const inherited: string[] = []
   // The last two are those of Error and Object.
   for (const prototype of prototypes.slice(0, -2))
-    for (const [key, property] of Object.entries(Object.getOwnPropertyDescriptors(prototype))) {
-      const type: unknown = key === 'constructor' ? property.value : undefined
-      if (typeof type === 'function' && type.name !== 'NodeError') classes.push([type.name, String(type)])
-      if (property.get !== undefined) getters.push(key)
+    for (const [key, { value }] of Object.entries<{ value?: unknown }>(Object.getOwnPropertyDescriptors(prototype))) {
+      if (typeof value !== 'function') inherited.push(key)
+      else if (key === 'constructor' && value.name !== 'NodeError') classes.push(textOfClass(value as ErrorClass))
     }
-  if (own !== null) ancestries.set(own, { classes, getters })
-  return { classes, getters }
+  if (own !== null) ancestries.set(own, { classes, inherited })
+  return { classes, inherited }
+}
+
+/** The sources of classes that no module exports. A task may define such a class anew in each call. */
+const unexported = new Set<string>()
+
+function textOfClass(type: ErrorClass): ClassText {
+  const source = String(type)
+  const isSkipped = unexported.has(source) || globalClass(type.name) === type
+  const exports = isSkipped ? [] : exportsWith(type.name, (value) => value === type)
+  if (exports.length === 0) unexported.add(source)
+  return [type.name, source, exports]
+}
+
+function globalClass(name: string): unknown {
+  return Reflect.get(globalThis, name) ?? Reflect.get(Object(Reflect.get(globalThis, 'WebAssembly')), name)
+}
+
+const { cache: commonJs } = createRequire(import.meta.url)
+
+/** The value of an export, if this process has loaded its module. */
+function valueOfExport([module, key]: Export): unknown {
+  const all: unknown = isBuiltin(module) ? process.getBuiltinModule(module) : commonJs[module]?.exports
+  return key === undefined ? all : readOr(undefined, () => Reflect.get(Object(all), key) as unknown)
+}
+
+/** The exports of loaded modules that are a certain class. Getters may load further modules, so only those of its name run. */
+function exportsWith(name: string, isIt: (value: unknown) => boolean): Export[] {
+  const exportsOf = (module: string): Export[] => {
+    const all = Object(valueOfExport([module])) as object
+    if (isIt(all)) return [[module]]
+    // Data may be long. The caller may have an ES module by `import`, which `require.cache` does not show.
+    if (module.endsWith('.json') || Symbol.iterator in all || types.isModuleNamespaceObject(all)) return []
+    const valueOf = (key: string): unknown =>
+      key === name ? valueOfExport([module, key]) : Object.getOwnPropertyDescriptor(all, key)?.value
+    return Object.keys(all).flatMap((key): Export[] => (isIt(valueOf(key)) ? [[module, key]] : []))
+  }
+  return ['node:assert', ...Object.keys(commonJs)].flatMap((module) => readOr([], () => exportsOf(module)))
 }
 
 /** Deeper within an error, there is text in place of what a message cannot carry. */
 const DEEPEST = 10
 
 /**
- * The value without what a message cannot carry: functions are left out, and instances of classes become text.
+ * The value without what a message cannot carry. Functions are left out. An instance of a class becomes its data, or else text.
  * @param copies by their originals, which may lead to each other
  */
 function sendable(value: unknown, copies = new Map<unknown, object>(), depth = 0): unknown {
   const before = copies.get(value)
   if (before !== undefined) return before
   if (isCarried(value)) return value
-  if (!(isError(value) || isPlain(value)) || depth > DEEPEST) return textOf(value)
+  if (depth > DEEPEST) return textOf(value)
+  if (!(isError(value) || isPlain(value))) return dataOf(value) ?? textOf(value)
   const copy = isError(value) ? new Error() : Array.isArray(value) ? [] : {}
   copies.set(value, copy)
   const keep = (key: string, own: unknown, enumerable: boolean): void => {
@@ -158,6 +198,21 @@ function sendable(value: unknown, copies = new Map<unknown, object>(), depth = 0
     if (own !== undefined && !Object.keys(copy).includes(key)) keep(key, own, false)
   }
   return copy
+}
+
+/** The properties of an instance that has only data, such as a position or headers. Undefined if its text says more. */
+function dataOf(value: unknown): object | undefined {
+  return readOr(undefined, () => {
+    const isCollection = Array.isArray(value) || types.isMap(value) || types.isSet(value)
+    if (typeof value !== 'object' || value === null || isCollection || inspect.custom in value) return undefined
+    const entries = Object.entries(value).filter(([, own]) => typeof own !== 'function')
+    return entries.length > 0 && isCarried(entries) ? Object.fromEntries(entries) : undefined
+  })
+}
+
+/** True if `sendable` keeps more of the value than a text. */
+function hasData(value: unknown): boolean {
+  return isError(value) || isPlain(value) || isCarried(value) || dataOf(value) !== undefined
 }
 
 /** A class may have its own way to show an instance, which may throw. */
@@ -225,18 +280,33 @@ function classOf(classes: readonly ClassText[], near: readonly unknown[]): Promi
   return found
 }
 
-/** The class is global, or functions of the program see it, or it is an export of a module that this process has loaded. */
-async function findClass([name, source]: ClassText, near: readonly unknown[]): Promise<ErrorClass | undefined> {
-  // Classes that one function makes have the same source.
+/**
+ * The class is global, or an export of a module that this process has loaded, or functions of the program see it. Classes that one
+ * function has made may have the same name and source. Then only the key of their export tells them apart.
+ */
+async function findClass(
+  [name, source, exports]: ClassText,
+  near: readonly unknown[],
+): Promise<ErrorClass | undefined> {
   const isIt = (type: unknown): type is ErrorClass =>
     typeof type === 'function' && type.name === name && String(type) === source
+  const only = (values: readonly unknown[]): ErrorClass | undefined => {
+    const [first, second] = new Set(values.filter(isIt))
+    return second === undefined ? first : undefined
+  }
   try {
-    const global: unknown = Reflect.get(globalThis, name)
-    if (isIt(global)) return global
-    const { classes, urls } = findClasses(name, near)
-    for (const url of classes.some(isIt) ? [] : urls)
-      classes.push(...Object.values((await within(IMPORT_TIME, import(url) as Promise<object>)) ?? {}))
-    return classes.find(isIt)
+    const found =
+      [globalClass(name), ...exports.map(valueOfExport)].find(isIt) ??
+      only(classesSeenBy(near, source)) ??
+      // On another host, its module may have another path.
+      only(exportsWith(name, isIt).map(valueOfExport))
+    // The search of ES modules is slow, and would not find a class of CommonJS.
+    if (found !== undefined || exports.length > 0) return found
+    for (const url of modulesWith(source)) {
+      const values = Object.values((await within(IMPORT_TIME, import(url) as Promise<object>)) ?? {})
+      if (values.some(isIt)) return only(values)
+    }
+    return undefined
   } catch {
     // This Node has no inspector, or a module is broken.
     return undefined

@@ -5,7 +5,7 @@ import { writeSync } from 'node:fs'
 import type { Socket } from 'node:net'
 import { text as textOf } from 'node:stream/consumers'
 import { fileURLToPath } from 'node:url'
-import { descriptorOf, findClasses, isTimed, valueOf } from '../../src/node-internals.ts'
+import { classesSeenBy, descriptorOf, isTimed, modulesWith, valueOf } from '../../src/node-internals.ts'
 
 /** Runs a program that changes its process. It has the module as `internals`. */
 function outputOf(program: string): Promise<string> {
@@ -51,8 +51,8 @@ describe('node-internals', () => {
   it('finds a class that a function sees, or else the module of that class, and leaves nothing behind', () => {
     class Overdrawn extends Error {}
     const keys = Reflect.ownKeys(globalThis)
-    expect(findClasses('Overdrawn', [() => new Overdrawn()]).classes).to.include(Overdrawn)
-    expect(findClasses('Overdrawn', []).urls).to.include(import.meta.url)
+    expect(classesSeenBy([() => new Overdrawn()], String(Overdrawn))).to.include(Overdrawn)
+    expect(modulesWith(String(Overdrawn))).to.include(import.meta.url)
     expect(Reflect.ownKeys(globalThis)).to.deep.equal(keys)
   })
 

@@ -1,3 +1,11 @@
+import { AssertionError } from 'node:assert'
+import { mkdtempSync, realpathSync, rmSync, writeFileSync } from 'node:fs'
+import { Session } from 'node:inspector'
+import { createRequire } from 'node:module'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { mock } from 'node:test'
+import { pathToFileURL } from 'node:url'
 import { inspect } from 'node:util'
 import { runInNewContext } from 'node:vm'
 import { expect } from 'chai'
@@ -30,14 +38,31 @@ describe('what a task throws', () => {
     expect(inner).to.include({ message: 'socket', port: 80 }).and.not.to.have.property('onEnd')
   })
 
-  it('has text in place of instances of classes', async () => {
-    class Request {
-      path = '/'
+  it('has the data of an instance of a class, and text in place of any other instance', async () => {
+    class Position {
+      line = 3
+      readonly next = (): number => this.line + 1
     }
-    expect(await arrived({ request: new Request(), method: 'GET' })).to.deep.equal({
-      request: "Request { path: '/' }",
-      method: 'GET',
+    class Request {
+      url = new Id()
+    }
+    class Id {
+      bytes = [7];
+      [inspect.custom] = (): string => 'Id 7'
+    }
+    class Table extends Map<string, number> {
+      title = 'prices'
+    }
+    const { table, ...others } = await arrived({
+      ...{ position: new Position(), request: new Request(), id: new Id() },
+      table: new Table([['a', 1]]),
     })
+    expect(others).to.deep.equal({
+      position: { line: 3 },
+      request: 'Request { url: Id 7 }',
+      id: 'Id 7',
+    })
+    expect(table).to.include("'a' => 1")
     expect(await arrived(() => 1)).to.equal('[Function (anonymous)]')
   })
 
@@ -119,5 +144,88 @@ describe('what a task throws', () => {
     const copy = await arrived(new Unseen(), near)
     expect(copy).to.be.instanceOf(Http)
     expect(copy.constructor.name).to.equal('Unseen')
+  })
+
+  it('keeps the values that it inherits, also if the caller lacks its class', async () => {
+    class NotFound extends Error {}
+    Object.assign(NotFound.prototype, { status: 404, expose: true })
+    expect(await arrived(new NotFound())).to.include({ status: 404, expose: true })
+  })
+
+  it('keeps the data of a property that is not enumerable and has a function', async () => {
+    const value = { traits: new Set(['Invalid']), check: () => {} }
+    const copy = await arrived(Object.defineProperty(new Error(), 'inner', { value }))
+    expect(copy).to.have.deep.property('inner', { traits: value.traits })
+  })
+
+  it('keeps the classes of errors that it has by name', async () => {
+    class Missing extends Error {}
+    const { errors } = await arrived(Object.assign(new Error(), { errors: { age: new Missing() } }), [() => Missing])
+    expect(errors.age).to.be.instanceOf(Missing)
+  })
+
+  it('keeps the classes of assert and of WebAssembly', async () => {
+    const { RuntimeError } = Reflect.get(globalThis, 'WebAssembly') as { RuntimeError: new () => Error }
+    expect(await arrived(new AssertionError({ message: 'no' }))).to.be.instanceOf(AssertionError)
+    expect(await arrived(new RuntimeError())).to.be.instanceOf(RuntimeError)
+  })
+
+  it('never gets the wrong one of two classes that have the same name and source', async () => {
+    const make = (): typeof Error => class Twin extends Error {} as typeof Error
+    const [First, Second] = [make(), make()]
+    const near = [() => [First, Second]]
+    expect(await arrived(new First(), near)).not.to.be.instanceOf(Second)
+    expect(await arrived(new Second(), near)).not.to.be.instanceOf(First)
+  })
+
+  describe('keeps a class of a module', () => {
+    let directory: string
+    before(() => void (directory = mkdtempSync(join(tmpdir(), 'zmpi-classes-'))))
+    after(() => rmSync(directory, { recursive: true }))
+    const write = (name: string, text: string): string => {
+      writeFileSync(join(directory, name), text)
+      return join(directory, name)
+    }
+    const require = createRequire(import.meta.url)
+    type Classes = Record<'Gone' | 'Locked', new () => Error>
+
+    it('that a function of CommonJS has made, without the debugger, which stops a large program for long', async () => {
+      const text = `
+        function make() {
+          function Made() {}
+          require('node:util').inherits(Made, Error)
+          return Made
+        }
+        module.exports = { Gone: make(), Locked: make(), get lazy() { globalThis.hasLoadedLazily = true } }`
+      const { Gone, Locked } = require(write('made.cjs', text)) as Classes
+      const made = (Type: new () => Error): Error =>
+        Object.setPrototypeOf(new Error(), Type.prototype as Error) as Error
+      const connect = mock.method(Session.prototype, 'connect')
+      try {
+        expect(await arrived(made(Locked))).to.be.instanceOf(Locked)
+        expect(await arrived(made(Gone))).to.be.instanceOf(Gone)
+        expect(connect.mock.callCount()).to.equal(0)
+      } finally {
+        connect.mock.restore()
+      }
+      expect(globalThis).not.to.have.property('hasLoadedLazily')
+    })
+
+    it('that has another path on the host of the rank', async () => {
+      const text =
+        'class Gone extends Error {}; Object.defineProperty(exports, "Gone", { enumerable: true, get: () => Gone })'
+      const [far, near] = ['far.cjs', 'near.cjs'].map((name) => write(name, text)) as [string, string]
+      const there = require(far) as Classes
+      const thrown = codec.copy(describeThrown(new there.Gone(), 1, 'a test'))
+      Reflect.deleteProperty(require.cache, realpathSync(far))
+      const { Gone } = require(near) as Classes
+      expect(await reviveThrown(thrown)).to.be.instanceOf(Gone)
+    })
+
+    it('that a bundler has written as an expression', async () => {
+      const file = write('bundled.mjs', 'var Locked = class extends Error { issues = [] }; export { Locked }')
+      const { Locked } = (await import(pathToFileURL(file).href)) as Classes
+      expect(await arrived(new Locked())).to.be.instanceOf(Locked)
+    })
   })
 })
