@@ -7,7 +7,7 @@
  */
 import { types } from 'node:util'
 import { defineField, emptyError, fieldsOf } from './error-fields.ts'
-import { hasKeysBesideIndexes, hasOwnKeys, isCarriedString } from './tree.ts'
+import { hasKeysBesideIndexes, hasOwnKeys, isCarriedString, isEmptyPrototype } from './tree.ts'
 import { FLOAT16, over } from './payload.ts'
 import { classNamed, isTypedArray } from './types.ts'
 
@@ -48,7 +48,7 @@ const MINUS_ZERO = -1
 function builtinName(value: object): string | undefined {
   const prototype: object | null = Object.getPrototypeOf(value)
   const isTagged = Object.prototype.toString.call(value) !== '[object Object]'
-  if (prototype === null) return isTagged ? undefined : 'null'
+  if (prototype === null || isEmptyPrototype(prototype)) return isTagged ? undefined : 'null'
   if (value instanceof Error || types.isNativeError(value)) return 'Error'
   if (prototype === Buffer.prototype) return 'Buffer'
   // Another realm's Array or Map is as good as this one's: so by name, if the engine made it.
@@ -75,7 +75,7 @@ function describeClass(value: object): string {
   const name = prototype?.constructor?.name
   if (typeof name !== 'string' || name === '' || name === 'Object')
     return `an object of the kind ${Object.prototype.toString.call(value)} or with a prototype of its own`
-  return `an instance of ${name}`
+  return types.isProxy(value) ? `a Proxy of an instance of ${name}` : `an instance of ${name}`
 }
 
 /** The same bytes, as MessagePack knows them: by this realm's classes. */

@@ -23,6 +23,7 @@ import {
   hasKeys,
   hasKeysBesideIndexes,
   hasOwnKeys,
+  isEmptyPrototype,
   isKey,
   padded,
   type Shape,
@@ -131,6 +132,7 @@ export class TreeEncoder {
     const code = rawCodeOf(value)
     if (code !== undefined) return this.#block(value, code)
     if (value instanceof Error) return this.#error(value, depth)
+    if (isEmptyPrototype(prototype)) return this.#nullObject(value, depth)
     if (hasOwnKeys(value)) return false
     if (prototype === Date.prototype && types.isDate(value)) {
       this.#tag(Tag.date)

@@ -240,6 +240,14 @@ export function isKey(key: unknown): key is string {
 /** From here on, counting an array's keys costs more than `inspect`. */
 const LONG_ARRAY = 100
 
+/**
+ * True for a prototype that gives an object nothing, so the object counts as one without a prototype. Parsers such as those of Fastify
+ * and `cookie` make their results so, because that is quicker than `Object.create(null)`.
+ */
+export function isEmptyPrototype(prototype: unknown): boolean {
+  return Object.getPrototypeOf(prototype) === null && Reflect.ownKeys(prototype as object).length === 0
+}
+
 /** True when a Map, Date, … has properties that are not its content. */
 export function hasOwnKeys(value: object): boolean {
   return Object.keys(value).length !== 0 || Object.getOwnPropertySymbols(value).length !== 0

@@ -594,6 +594,8 @@ describe('Codec', () => {
       [new Bytes(2), 'value is an instance of Bytes'],
       [Object.create(Map.prototype), 'value is an instance of Map'],
       [Object.create({ inherited: 1 }), 'with a prototype of its own'],
+      [Object.create(Object.assign(Object.create(null) as object, { inherited: 1 })), 'with a prototype of its own'],
+      [new Proxy(new Map(), {}), 'value is a Proxy of an instance of Map'],
       [Object(1), 'value is an instance of Number'],
       [Object('text'), 'value is an instance of String'],
       [Object(symbol), 'value is an instance of Symbol'],

@@ -178,6 +178,13 @@ describe('the form of trees', () => {
     }
   })
 
+  it('carries an object whose prototype is empty as one without a prototype, as a graph does', () => {
+    const query = Object.assign(Object.create(Object.create(null) as object) as object, { page: '2', sort: ['a'] })
+    const bare = Object.assign(Object.create(null) as object, query)
+    expect(isDeepStrictEqual(arrived({ query }), { query: bare })).to.equal(true)
+    expect(isDeepStrictEqual(codec.copy([query, /graph/]), [bare, /graph/])).to.equal(true)
+  })
+
   it('makes room for the tags of an object without a prototype', () => {
     for (let length = 4085; length < 4100; length++) {
       const value = [Array.from({ length }, () => null), Object.assign(Object.create(null) as object, { a: 1 })]
