@@ -7,6 +7,8 @@ const FOREIGN_NAMES: Readonly<Record<string, string>> = {
   hosts: 'nodes',
   queueLimit: 'maxQueue maxQueueSize',
   tasksPerRank: 'maxtasksperchild maxTasksPerChild',
+  memoryPerRank: 'resourceLimits',
+  environment: 'workerData execArgv',
   concurrency: 'concurrentTasksPerWorker',
   periodic: 'periods periodicity',
   separator: 'sep delimiter',
@@ -39,7 +41,7 @@ export function misspeltOption(name: string, options: object, known: readonly st
   const isIn = (names: typeof SHORT_NAMES) => (option: string) => names[option]?.split(' ').includes(name) === true
   const own = known.find(isIn(FOREIGN_NAMES))
   const beginsAlike = (option: string): boolean => name.length > 4 && option.startsWith(name.slice(0, -1))
-  const near = own ?? nearest(name, known) ?? known.find(isIn(SHORT_NAMES)) ?? known.find(beginsAlike)
+  const near = own ?? known.find(isIn(SHORT_NAMES)) ?? nearest(name, known) ?? known.find(beginsAlike)
   if (near === undefined) others.add(name)
   if (near === undefined || Reflect.get(options, near) !== undefined) return undefined
   if (own === undefined) return near

@@ -333,6 +333,11 @@ function check(settings: LaunchSettings): void {
   const isObject = (value: unknown): boolean => typeof value === 'object' && value !== null
   checkSetting('settings', settings, ['an object, as in { program: "ring.ts", ranks: 4 }', isObject])
   checkSetting('program', settings.program, KINDS.program)
+  checkGiven(settings)
+}
+
+/** Pools and sessions check their user's settings before they add their own, which would hide a wrong or misspelt one. @internal */
+export function checkGiven(settings: Partial<LaunchSettings>): void {
   for (const [name, value] of Object.entries(settings)) {
     if (value === undefined) continue
     const meant = NAMES.includes(name) ? undefined : misspeltOption(name, settings, NAMES)

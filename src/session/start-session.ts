@@ -42,9 +42,10 @@ export async function startSession(settings: SessionSettings = {}): Promise<Sess
   if (typeof settings !== 'object' || settings === null)
     throw new TypeError(`settings is ${String(settings)}; legal: an object, as in { ranks: 4 }`)
   // The program may change its settings after the call.
-  const { environment = {} } = settings
-  const given = { ...settings, environment: typeof environment === 'object' ? { ...environment } : environment }
-  const { launchServers } = await import('../launcher/index.ts')
+  const given = { ...settings }
+  const environment = { ...settings.environment }
+  const { checkGiven, launchServers } = await import('../launcher/index.ts')
+  checkGiven(given)
   preloadMessagePack()
   const calls = new SessionCalls()
   const closing = new AbortController()
@@ -59,7 +60,7 @@ export async function startSession(settings: SessionSettings = {}): Promise<Sess
     return calls.receive(rank, request, answer)
   }
   const over = launchServers(
-    { output: 'inherit', ...given, ...own, signal: closing.signal },
+    { output: 'inherit', ...given, environment, ...own, signal: closing.signal },
     { onJob: (_job, _directory, ofJob) => (output = ofJob), onRequest, onLost() {} },
   ).then(
     ({ error }) => calls.ended(error ?? new MpiError('ERR_RANK_EXITED', 'the ranks of the session have ended')),

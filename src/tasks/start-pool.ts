@@ -7,7 +7,7 @@ import { createRequire } from 'node:module'
 import * as path from 'node:path'
 import { fileURLToPath, pathToFileURL } from 'node:url'
 import { isDeepStrictEqual } from 'node:util'
-import { MpiError, readOr, tryWrite } from '../errors.ts'
+import { MpiError, readOr, refusal, tryWrite } from '../errors.ts'
 import { LONGEST_DELAY } from '../globals.ts'
 import type { LaunchSettings, PoolJobs } from '../launcher/index.ts'
 import { watchModule } from '../node-internals.ts'
@@ -78,8 +78,10 @@ export async function startPool<M>(module: URL | string, settings: PoolSettings 
   const file = fileOf(module)
   watchModule(pathToFileURL(file).href)
   // The program may change its settings after the call.
-  const job = jobSettings(file, withoutTimeout(launching))
-  const { planPool } = await import('../launcher/index.ts')
+  const given = withoutTimeout(launching)
+  const job = jobSettings(file, given)
+  const { checkGiven, planPool } = await import('../launcher/index.ts')
+  checkGiven(given)
   preloadMessagePack()
   const plan = planPool(job)
   const pool = new RankPool(file, plan, { concurrency, tasksPerRank, memoryPerRank }, job.output === 'capture')
@@ -91,9 +93,9 @@ export async function startPool<M>(module: URL | string, settings: PoolSettings 
     get state() {
       return pool.state
     },
-    close: async (given = {}) => {
+    close: async (first = {}) => {
       // As a listener, it gets the name of a signal or the like.
-      const options = typeof given === 'object' ? (given ?? {}) : {}
+      const options = typeof first === 'object' ? (first ?? {}) : {}
       checkSettings(options, ['finish'])
       await pool.close(options.finish)
     },
@@ -115,7 +117,7 @@ function warnOfBytes(memoryPerRank: number = Infinity): void {
 
 function fileOf(module: unknown): string {
   if (typeof module !== 'string' && !(module instanceof URL))
-    throw new TypeError(`module is ${String(module)}; legal: the URL or the path of a module that exports the tasks`)
+    throw new TypeError(refusal('module', module, 'the URL or the path of a module that exports the tasks'))
   const file = String(module).startsWith('file:') ? fileURLToPath(module) : path.resolve(String(module))
   // A program in TypeScript runs from its sources or compiled, and no compiler changes this path.
   const other = file.replace(/(?<=\.[cm]?)[jt](?=s$)/, (letter) => (letter === 'j' ? 't' : 'j'))

@@ -3,6 +3,8 @@ import { Readable } from 'node:stream'
 import { pathToFileURL } from 'node:url'
 import { expect } from 'chai'
 import { launch } from '../../src/launcher/index.ts'
+import { startSession } from '../../src/session/start-session.ts'
+import { startPool } from '../../src/tasks/start-pool.ts'
 import { program } from '../support/zmpirun.ts'
 
 async function rejection(promise: Promise<unknown>): Promise<Error & { readonly code?: string }> {
@@ -162,5 +164,18 @@ describe('launch', () => {
     it(`rejects before it starts anything: ${message}`, async () => {
       const error = await rejection(launch(settings as Parameters<typeof launch>[0]))
       expect(error).to.be.instanceOf(TypeError).with.property('message').that.includes(message)
+    })
+
+  for (const [settings, message] of [
+    [{ env: {} }, 'unknown setting env; is it environment?'],
+    [{ stdio: 'inherit' }, 'unknown setting stdio; is it output?'],
+    [{ environment: new Map() }, 'environment is a Map; legal: an object'],
+  ] as readonly (readonly [object, string])[])
+    it(`rejects in a pool and a session, too, which have such a setting of their own: ${message}`, async () => {
+      for (const start of [() => startPool(import.meta.url, settings), () => startSession(settings)])
+        expect(await rejection(start()))
+          .to.be.instanceOf(TypeError)
+          .with.property('message')
+          .that.includes(message)
     })
 })
