@@ -24,6 +24,15 @@ const SHORT_NAMES: Readonly<Record<string, string>> = {
   directory: 'dir path folder',
 }
 
+/**
+ * False for an object that is another argument, such as a second list of items, the target of a receive, or a signal. Unknown options are
+ * ignored, so such an argument would be, too.
+ */
+export function isOptions(value: unknown): value is object {
+  if (typeof value !== 'object' || value === null) return false
+  return !(Array.isArray(value) || ArrayBuffer.isView(value) || value instanceof AbortSignal)
+}
+
 /** The most unknown names that are remembered for a call. */
 const REMEMBERED = 100
 /** Unknown names that need no second look, by the known ones. */

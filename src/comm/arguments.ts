@@ -3,6 +3,7 @@
  * for a number out of range, a `TypeError` for anything that is no number.
  */
 import { refusal, refuse } from '../errors.ts'
+import { isOptions } from '../nearest.ts'
 import type { Limits } from '../p2p/waits.ts'
 import { checkUnknown, misplacedRoot, noOptions, objectAsRank } from './misuse.ts'
 import { ANY_SOURCE, ANY_TAG, PROC_NULL, TAG_MAX } from '../wire/types.ts'
@@ -82,8 +83,8 @@ const OPTIONS: Readonly<Record<string, readonly string[]>> = {
  */
 export function checkOptions(options: unknown, operation: string): asserts options is object {
   const known = OPTIONS[operation] ?? LIMITS
-  if (typeof options !== 'object' || options === null || Array.isArray(options) || options instanceof AbortSignal)
-    throw noOptions(refusal('options', options, `an object of ${known.join(', ')}`), options, known)
+  if (!isOptions(options))
+    throw noOptions(refusal('options', options, `an object of ${known.join(', ')}`), options, known, operation)
   for (const name in options)
     if (!known.includes(name) && options[name as never] !== undefined) checkUnknown(name, options, known, operation)
 }

@@ -23,8 +23,13 @@ export function checkUnknown(name: string, options: object, known: readonly stri
   if (meant !== undefined) throw new TypeError(`unknown option ${name}: did you mean ${meant}?`)
 }
 
-/** A number is most likely the tag, which is an argument of its own in C. @param refusal what is legal */
-export function noOptions(refusal: string, given: unknown, known: readonly string[]): TypeError {
+/** Operations that have a form which fills the caller's array. */
+const WITH_TARGET = /^(receive|sendReceive|broadcast|scatter|gather|allgather|alltoall|reduce|allreduce)$/
+
+/** C has the tag and the target as arguments of their own. So a number or a typed array is most likely that. @param refusal what is legal */
+export function noOptions(refusal: string, given: unknown, known: readonly string[], operation: string): TypeError {
+  if (ArrayBuffer.isView(given) && WITH_TARGET.test(operation))
+    return new TypeError(`${refusal}; ${operation}Into() fills an array of yours`)
   const tag = known.find((name) => name === 'tag' || name === 'sendTag')
   return new TypeError(
     typeof given === 'number' && tag !== undefined ? `${refusal}, as in { ${tag}: ${given} }` : refusal,

@@ -2,7 +2,7 @@
 import { session } from '../bootstrap/world.ts'
 import { refusal, withErrorName } from '../errors.ts'
 import { world, type Communicator } from '../index.ts'
-import { checkSpelling } from '../nearest.ts'
+import { checkSpelling, isOptions } from '../nearest.ts'
 import { together } from '../together.ts'
 
 /**
@@ -12,8 +12,7 @@ import { together } from '../together.ts'
 export function checkCall(call: string, options: object, known: readonly string[], communicator: unknown): void {
   if (!('allgather' in Object(communicator)))
     throw new TypeError(refusal('communicator', communicator, 'a communicator, such as world'))
-  if (typeof options !== 'object' || options === null)
-    throw new TypeError(refusal('options', options, `an object with ${known.join(', ')}`))
+  if (!isOptions(options)) throw new TypeError(refusal('options', options, `an object with ${known.join(', ')}`))
   if ('allgather' in options)
     throw new TypeError(`the options come before the communicator; legal: ${call}, {}, communicator)`)
   checkSpelling(call, options, known)

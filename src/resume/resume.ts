@@ -16,7 +16,7 @@ import { nextTurn, pause } from '../globals.ts'
 import { world, type Communicator } from '../index.ts'
 import { releaseState } from '../launcher/claims.ts'
 import { JobRuns, Looks } from '../launcher/looks.ts'
-import { checkSpelling } from '../nearest.ts'
+import { checkSpelling, isOptions } from '../nearest.ts'
 import { arrayIndexOf } from '../protocol/environment.ts'
 import type { SavingOrder, SavingReport } from '../protocol/saving.ts'
 import { together } from '../together.ts'
@@ -73,8 +73,7 @@ export async function resume<S extends object>(
 const OPTIONS = ['directory', 'every', 'rows']
 
 function checkOptions(options: Omit<ResumeOptions<object>, 'rows'> & { rows?: Rows | undefined }): CheckedOptions {
-  if (typeof options !== 'object' || options === null)
-    throw refuse('options', options, `an object with ${OPTIONS.join(', ')}`)
+  if (!isOptions(options)) throw refuse('options', options, `an object with ${OPTIONS.join(', ')}`)
   checkSpelling('resume(first', options, OPTIONS)
   const { directory: place, every = 60, rows } = options
   const directory = place instanceof URL ? fileURLToPath(place) : place

@@ -116,8 +116,14 @@ export const pooled = shareInProcess(
   } => ({}),
 )
 
-/** Whether anybody else may use what is made for the communicator. */
+function checkCommunicator(communicator: unknown): void {
+  if (!('gather' in Object(communicator)))
+    throw new TypeError(`communicator is ${String(communicator)}; legal: a communicator, such as world`)
+}
+
+/** Whether anybody else may use what is made for the communicator. Throws if it is none. */
 export function isSharedBy(communicator: Communicator): boolean {
+  checkCommunicator(communicator)
   return communicator.size > 1 || (pooled.share !== undefined && communicator === world)
 }
 
@@ -137,8 +143,7 @@ export async function share(
   readonly memory: ArrayBuffer | undefined
   readonly words: { readonly words: Float64Array; readonly mutex: Mutex } | undefined
 }> {
-  if (!('gather' in Object(communicator)))
-    throw new TypeError(`communicator is ${String(communicator)}; legal: a communicator, such as world`)
+  checkCommunicator(communicator)
   const kept = pooled.share !== undefined && communicator === world ? await pooled.share(call, parts) : undefined
   if (kept !== undefined) return kept
   return together(call, communicator, (own) => shareAmong(own, parts)).catch((error: Error) => {

@@ -2,10 +2,10 @@
 import { AsyncResource } from 'node:async_hooks'
 import { inspect, types } from 'node:util'
 import { onAbort } from '../abort.ts'
-import { MpiError } from '../errors.ts'
+import { MpiError, refusal } from '../errors.ts'
 import { LONGEST_DELAY, onTimeout } from '../globals.ts'
 import { Link, LinkedList } from '../linked-list.ts'
-import { misspeltOption } from '../nearest.ts'
+import { isOptions, misspeltOption } from '../nearest.ts'
 import type { Dealer } from './dealer.ts'
 import { refuseNested } from './server.ts'
 import { nameValue } from './thrown.ts'
@@ -538,8 +538,7 @@ const LEGAL: Readonly<Record<string, readonly [text: string, isLegal: (value: un
 
 /** Throws for an option that is not legal, or is probably a misspelt one. Other names may be facts that the program keeps there. */
 export function checkSettings(options: unknown, known: readonly string[]): void {
-  if (typeof options !== 'object' || options === null)
-    throw new TypeError(`options is ${String(options)}; legal: an object with ${known.join(', ')}`)
+  if (!isOptions(options)) throw new TypeError(refusal('options', options, `an object with ${known.join(', ')}`))
   for (const [name, value] of Object.entries(options))
     if (value !== undefined && !known.includes(name) && misspeltOption(name, options, known) !== undefined)
       throw new TypeError(`unknown option ${name}; legal: ${known.join(', ')}`)

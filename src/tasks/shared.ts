@@ -155,8 +155,9 @@ export async function lock(communicator: Communicator = world): Promise<Lock> {
       if (acquired === null && (await learn())) acquired = await change('tryAcquire')
       return acquired === null ? undefined : releaseOf(acquired)
     },
-    async run(work, limits) {
-      const release = await acquire(limits)
+    async run(work, limits, list?: unknown) {
+      // `works.map(mutex.run)` passes an index and the list, too.
+      const release = await acquire(Array.isArray(list) ? undefined : limits)
       const named = { [name]: async () => await work(release.lostBy) }
       try {
         return (await named[name]?.()) as Awaited<ReturnType<typeof work>>

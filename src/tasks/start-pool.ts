@@ -10,6 +10,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { MpiError, readOr, refusal, tryWrite } from '../errors.ts'
 import { LONGEST_DELAY } from '../globals.ts'
 import type { LaunchSettings, PoolJobs } from '../launcher/index.ts'
+import { isOptions } from '../nearest.ts'
 import { watchModule } from '../node-internals.ts'
 import { ownFile, version } from '../package.ts'
 import { ranksText } from '../text.ts'
@@ -73,7 +74,7 @@ const KILLED = '. The system kills so when memory runs out: start fewer ranks'
  */
 export async function startPool<M>(module: URL | string, settings: PoolSettings = {}): Promise<StartedPool<M>> {
   const own = [...POOL_OPTIONS, 'concurrency', 'queueLimit', 'tasksPerRank', 'memoryPerRank']
-  checkSettings(settings, typeof settings === 'object' ? own : ['ranks', 'retries'])
+  checkSettings(settings, isOptions(settings) ? own : ['ranks', 'retries'])
   const { retries, copyArguments, concurrency = 1, queueLimit, tasksPerRank, memoryPerRank, ...launching } = settings
   const file = fileOf(module)
   watchModule(pathToFileURL(file).href)
@@ -95,7 +96,7 @@ export async function startPool<M>(module: URL | string, settings: PoolSettings 
     },
     close: async (first = {}) => {
       // As a listener, it gets the name of a signal or the like.
-      const options = typeof first === 'object' ? (first ?? {}) : {}
+      const options = isOptions(first) ? first : {}
       checkSettings(options, ['finish'])
       await pool.close(options.finish)
     },

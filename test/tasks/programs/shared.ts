@@ -51,6 +51,12 @@ await rejects(
   RangeError,
 )
 
+// In JavaScript, `run` may be the function of a map.
+deepEqual(
+  await Promise.all([() => 1, () => 2].map(mutex.run.bind(mutex) as (work: () => number) => Promise<number>)),
+  [1, 2],
+)
+
 // A wait for a lock ends at its limits, and the lock stays with the others
 await world.barrier()
 const taken = rank === 0 ? await mutex.acquire() : undefined
@@ -135,4 +141,6 @@ if (size > 1 && constants.MAX_LENGTH <= 2 ** 32)
 // Elsewhere queues have names.
 await rejects(queue('jobs' as never), /communicator is jobs; legal/)
 await rejects(lock(Promise.resolve(world) as never), /communicator is \[object Promise\]; legal/)
+for (const make of [sharedArray, remoteArray])
+  await rejects(make(Int32Array, 1, world.splitByHost() as never), /communicator is \[object Promise\]; legal/)
 if (rank === 0) console.log('shared')

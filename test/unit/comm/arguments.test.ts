@@ -145,6 +145,7 @@ describe('arguments', () => {
         [null, 'null'],
         ['tag', '"tag"'],
         [[7], 'an Array'],
+        [array(), 'a Float64Array'],
         [AbortSignal.timeout(1000), 'an AbortSignal'],
       ] as const)
         expect(refused(call, value)).to.contain(`TypeError: options is ${shown}; legal: an object of `)
@@ -191,6 +192,12 @@ describe('arguments', () => {
       )
     expect(() => comm.allreduce(column as never, Op.sum)).to.throw('legal: call allreduceInto()')
     expect(() => comm.scan(column as never, Op.sum)).to.throw('legal: copy its elements into an array')
+  })
+
+  it('a target in place of the options is refused with the call that takes it', () => {
+    const comm = job.ranks[0] as Communicator
+    expect(() => comm.receive(0, array() as never)).to.throw('; receiveInto() fills an array of yours')
+    expect(() => comm.allreduce(array(), Op.sum, array() as never)).to.throw('; allreduceInto() fills')
   })
 
   it('facts that the program keeps in its options are ignored', async () => {

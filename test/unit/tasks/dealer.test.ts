@@ -124,6 +124,8 @@ describe('the dealer of a pool', () => {
     expect(() => task.map(1 as never)).to.throw(TypeError, 'items of task is 1; legal: an array')
     for (const options of [null, 5])
       expect(() => task.map([], options as never)).to.throw(TypeError, `options is ${options}; legal: an object`)
+    expect(() => task.map([1], [2] as never)).to.throw(TypeError, 'options is an Array; legal: an object with')
+    expect(() => task.run([1], AbortSignal.abort() as never)).to.throw(TypeError, 'options is an AbortSignal; legal')
   })
 
   for (const [name, legal, illegal] of [
