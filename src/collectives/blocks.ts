@@ -1,5 +1,5 @@
 /** How an array is cut into one block for each rank: balanced, in whole rows, by counts, or with gaps between the blocks. */
-import { refuse } from '../errors.ts'
+import { refusal, refuse } from '../errors.ts'
 import type { TypedArray } from '../wire/types.ts'
 import { slice } from './array.ts'
 
@@ -44,9 +44,11 @@ export function balancedCounts(length: number, size: number, width = 1): number[
  */
 export function balancedBlock(
   length: number,
-  { rank, size }: { readonly rank: number; readonly size: number },
+  place: { readonly rank: number; readonly size: number },
   width = 1,
 ): { start: number; length: number } {
+  if (!('size' in Object(place))) throw new TypeError(refusal('place', place, 'a communicator, such as world'))
+  const { rank, size } = place
   const counts = balancedCounts(length, size, width)
   if (!(rank in counts)) throw refuse('rank', rank, `a rank 0 … ${size - 1}`)
   return { start: counts.slice(0, rank).reduce((sum, count) => sum + count, 0), length: counts[rank] ?? 0 }

@@ -291,7 +291,10 @@ const KINDS: Readonly<Record<keyof LaunchSettings, SettingKind>> = {
   ],
   ranksPerHost: COUNT,
   gpusPerRank: COUNT,
-  environment: ['an object, as in { NAME: "value" }', (value) => typeof value === 'object' && !(value instanceof Map)],
+  environment: [
+    'an object, as in { NAME: "value" }',
+    (value) => typeof value === 'object' && !(value instanceof Map) && !(Array.isArray(value) && value.length > 0),
+  ],
   workingDirectory: TEXT,
   input: [
     'a string, a Uint8Array or a Readable',

@@ -8,6 +8,7 @@
 import { availableParallelism } from 'node:os'
 import { relative } from 'node:path'
 import { session } from '../bootstrap/world.ts'
+import { isPromise } from '../globals.ts'
 import { allowFailure, ANY_SOURCE, finalize, MpiError, PROC_NULL, world, type Communicator } from '../index.ts'
 import { Link } from '../linked-list.ts'
 import { quoteForShell } from '../text.ts'
@@ -209,7 +210,7 @@ function adviseOnCores(): void {
 }
 
 function checkTasks(tasks: unknown): asserts tasks is Tasks {
-  if (typeof tasks !== 'object' || tasks === null)
+  if (typeof tasks !== 'object' || tasks === null || isPromise(tasks))
     throw new TypeError(`tasks is ${String(tasks)}; legal: an object of functions, such as { square: (n) => n * n }`)
   for (const [name, task] of Object.entries(tasks)) {
     if (typeof task !== 'function') throw new TypeError(`tasks.${name} is ${String(task)}; legal: a function`)

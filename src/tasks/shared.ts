@@ -4,6 +4,7 @@
  */
 import { inspect } from 'node:util'
 import { session } from '../bootstrap/world.ts'
+import { refusal } from '../errors.ts'
 import { pause } from '../globals.ts'
 import { MpiError, world, type Communicator } from '../index.ts'
 import { unboxed } from '../unboxed.ts'
@@ -156,6 +157,7 @@ export async function lock(communicator: Communicator = world): Promise<Lock> {
       return acquired === null ? undefined : releaseOf(acquired)
     },
     async run(work, limits, list?: unknown) {
+      if (typeof work !== 'function') throw new TypeError(refusal('work', work, 'a function, as in run(() => save())'))
       // `works.map(mutex.run)` passes an index and the list, too.
       const release = await acquire(Array.isArray(list) ? undefined : limits)
       const named = { [name]: async () => await work(release.lostBy) }

@@ -151,6 +151,7 @@ describe('launch', () => {
     [{ program: 'true', rank: 1 }, 'unknown setting rank; is it ranks?'],
     [{ program: 'true', args: [] }, 'unknown setting args; is it arguments?'],
     [{ program: 'true', env: {} }, 'unknown setting env; is it environment?'],
+    [{ program: 'true', environment: ['A=1'] }, 'environment is an Array; legal: an object'],
     [{ program: 'true', cwd: '/' }, 'unknown setting cwd; is it workingDirectory?'],
     [{ program: 'true', timeOut: 1 }, 'unknown setting timeOut; is it timeout?'],
     [{ program: new URL('https://localhost/a.js') }, 'program is a URL; legal: a path or the URL of a file'],

@@ -51,6 +51,7 @@ await rejects(
   RangeError,
 )
 
+await rejects(mutex.run(Promise.resolve() as never), /work is a Promise; legal: a function/)
 // In JavaScript, `run` may be the function of a map.
 deepEqual(
   await Promise.all([() => 1, () => 2].map(mutex.run.bind(mutex) as (work: () => number) => Promise<number>)),

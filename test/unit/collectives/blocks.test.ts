@@ -10,6 +10,7 @@ describe('balancedBlock', () => {
     // prettier-ignore
     expect(blocks(12, 3, 3)).to.deep.equal([[0, 6], [6, 3], [9, 3]])
     expect(() => balancedBlock(10, { rank: 4, size: 4 })).to.throw(RangeError, 'rank is 4; legal: a rank 0 … 3')
+    expect(() => balancedBlock(10, 4 as never)).to.throw(TypeError, 'place is 4; legal: a communicator')
   })
 })
 
