@@ -249,8 +249,11 @@ export async function reviveThrown(
 ): Promise<unknown> {
   if (!(value instanceof Error)) return value
   for (const { error, classes, hidden } of details) {
-    for (const [key, own] of hidden) if (!Object.hasOwn(error, key)) hide(error, key, own)
     Object.setPrototypeOf(error, (await classOf(classes, near)).prototype as Error)
+    // A value that the error inherits here, too, stays enumerable for loggers.
+    for (const [key, own] of hidden)
+      if (!Object.hasOwn(error, key) && readOr(undefined, () => Reflect.get(error, key) as unknown) !== own)
+        hide(error, key, own)
   }
   if (readOr(undefined, () => Reflect.get(value, 'rank') as unknown) === undefined) hide(value, 'rank', rank)
   // A program may have put anything into these properties.

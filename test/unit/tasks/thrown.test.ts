@@ -150,6 +150,11 @@ describe('what a task throws', () => {
     class NotFound extends Error {}
     Object.assign(NotFound.prototype, { status: 404, expose: true })
     expect(await arrived(new NotFound())).to.include({ status: 404, expose: true })
+    class Refused extends Error {}
+    Object.assign(Refused.prototype, { status: 403 })
+    const logged: string[] = []
+    for (const key in await arrived(new Refused('no'), [() => Refused])) logged.push(key)
+    expect(logged).to.deep.equal(['status'])
   })
 
   it('keeps the data of a property that is not enumerable and has a function', async () => {
