@@ -59,8 +59,11 @@ export function pool<T extends Tasks, R>(tasks: T, body: (remotes: Remotes<T>) =
 export async function pool(
   tasks: Tasks,
   second: PoolOptions | ((remotes: Remotes<Tasks>) => unknown) = {},
+  third?: unknown,
 ): Promise<unknown> {
   checkTasks(tasks)
+  if (typeof third === 'function')
+    throw new TypeError('the body is the third argument; legal: pool(tasks, body), with options for each call or map')
   const options = typeof second === 'function' ? {} : second
   checkSettings(options, POOL_OPTIONS)
   if (refusal !== undefined) throw new Error(refusal)

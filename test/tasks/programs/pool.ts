@@ -207,6 +207,7 @@ await rejects(pool(Promise.resolve(tasks) as never), /tasks is \[object Promise\
 await rejects(pool(tasks, { copyArguments: 0 as never }), /copyArguments is 0; legal: true or false/)
 throws(() => add.map(5 as never), /items of add is 5; legal: an array/)
 const forbidden: string = ['th', 'en'].join('')
+await rejects(Reflect.apply(pool, undefined, [tasks, {}, () => {}]) as Promise<never>, /the body is the third argument/)
 await rejects(pool({ a: 1 } as never), /tasks\.a is 1; legal/)
 await rejects(pool({ [forbidden]: () => 1 }), /cannot be called then/)
 if (world.size > 1) await rejects(pool({ add: tasks.add }), /already serve the pool of fibonacci, add, /)
