@@ -1,4 +1,5 @@
 /** Finds the word that a misspelt one was meant to be, and the option that an unknown one was meant to be. */
+import { isPromise } from './globals.ts'
 
 /** Names that other libraries and launchers have for options. */
 const FOREIGN_NAMES: Readonly<Record<string, string>> = {
@@ -25,12 +26,12 @@ const SHORT_NAMES: Readonly<Record<string, string>> = {
 }
 
 /**
- * False for an object that is another argument, such as a second list of items, the target of a receive, or a signal. Unknown options are
- * ignored, so such an argument would be, too.
+ * False for an object that is another argument, such as a second list of items, the target of a receive, a signal, or the promise of a
+ * communicator. Unknown options are ignored, so such an argument would be, too.
  */
 export function isOptions(value: unknown): value is object {
   if (typeof value !== 'object' || value === null) return false
-  return !(Array.isArray(value) || ArrayBuffer.isView(value) || value instanceof AbortSignal)
+  return !(Array.isArray(value) || ArrayBuffer.isView(value) || value instanceof AbortSignal || isPromise(value))
 }
 
 /** The most unknown names that are remembered for a call. */

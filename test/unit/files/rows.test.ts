@@ -253,6 +253,7 @@ describe('rows of a table', () => {
     expect(() => rows(path, {}, null as never)).to.throw(TypeError, 'communicator is null')
     expect(() => rows(path, { header: 0 })).to.throw(RangeError, 'header is 0')
     expect(() => lines(path, 'latin1' as never)).to.throw(TypeError, 'options is "latin1"')
+    expect(() => lines(path, Promise.resolve() as never)).to.throw(TypeError, 'options is a Promise')
     expect(() => lines(path, { encodin: 'latin1' } as never)).to.throw(TypeError, 'did you mean encoding')
     expect(() => rows(path, { columns: ['a', 'a'] })).to.throw(RangeError, 'columns')
     for (const encoding of ['utf-16', 'iso-2022-jp', 'klingon'])
