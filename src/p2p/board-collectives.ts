@@ -91,6 +91,8 @@ class BoardWaits {
 
 /** Numbers of calls have 31 bits. */
 const MASK = 0x7fff_ffff
+/** A rank that never waits tells once in so many calls how far it is. A number that is 2^30 calls old would seem to lie ahead. */
+const TELLING_PERIOD = 2 ** 20
 
 type CallOnBoard = Pick<Round, 'call' | 'signature'>
 
@@ -339,6 +341,7 @@ export class BoardCollectives {
   }
 
   called(context: number, call: number): void {
+    if (call % TELLING_PERIOD === 0) this.#mismatches.say(this.#round)
     this.#mismatches.called(context, call)
   }
 
