@@ -16,7 +16,8 @@ function findLauncher() {
     refuse(`${import.meta.filename} is a copy without its package: copy all of node_modules, or run npm ci there`)
   }
   const launcher = new URL('dist/lib/launcher/main.js', root)
-  if (!existsSync(launcher)) refuse(`this copy of zmpi is not built: run npm install in ${decodeURI(root.pathname)}`)
+  const directory = process.getBuiltinModule('node:url').fileURLToPath(root)
+  if (!existsSync(launcher)) refuse(`this copy of zmpi is not built: run npm install in ${directory}`)
   return launcher.href
 }
 

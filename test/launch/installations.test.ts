@@ -62,6 +62,12 @@ describe('zmpi', () => {
     expect(underNode('', copy, '-n', '1', 'echo', 'runs')).to.equal('runs\n')
   })
 
+  it('names the directory in which it has to be built @more', () => {
+    const clone = join(directory, 'clone #1')
+    for (const name of ['package.json', 'bin']) cpSync(ROOT + name, join(clone, name), { recursive: true })
+    expect(underNode('', join(clone, 'bin/zmpirun.js'))).to.include(`is not built: run npm install in ${clone}`)
+  })
+
   it('warns if its packages were installed for another system @more', () => {
     for (const name of ['package.json', 'bin', 'dist/lib'])
       cpSync(ROOT + name, join(directory, name), { recursive: true })
