@@ -5,7 +5,7 @@ import { resolve as resolvePath } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { crc32 } from 'node:zlib'
 import { refreshDirectoryOf } from '../directories.ts'
-import { checkIntegers, isMpiError, refusal } from '../errors.ts'
+import { checkIntegers, isMpiError, refusal, show } from '../errors.ts'
 import { balancedBlock, hostName, world, type Communicator, type Part, type TypedArray } from '../index.ts'
 import type { TypedArrayConstructor } from '../tasks/shared.ts'
 import { agree, fromRoot } from '../together.ts'
@@ -397,7 +397,9 @@ export async function readArray<A extends TypedArray>(
       throw new RangeError(`${name} has ${size} bytes, but its header tells of ${due}; next: write the file again`)
     const wanted = type as npy.ElementType | undefined
     if (wanted !== undefined && !(TYPED_ARRAYS.includes(wanted) && npy.codeOf(wanted) === npy.codeOf(Type)))
-      throw new TypeError(`type is ${wanted.name ?? String(wanted)}; legal: ${Type.name}, which ${name} has`)
+      throw new TypeError(
+        `type is ${typeof wanted === 'function' ? wanted.name : show(wanted)}; legal: ${Type.name}, which ${name} has`,
+      )
     const { start: from, shape } = blockIn(whole, place, communicator)
     const array = newBlock(wanted ?? Type, shape, name)
     // A rank that has not communicated has no system calls yet.

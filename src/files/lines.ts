@@ -4,6 +4,7 @@ import { closeSync, existsSync, fstatSync, openSync, readSync, statSync } from '
 import { open, type FileHandle } from 'node:fs/promises'
 import { crc32 } from 'node:zlib'
 import { refreshDirectoryOf } from '../directories.ts'
+import { show } from '../errors.ts'
 import { hostName, world, type Communicator } from '../index.ts'
 import { agree, fromRoot } from '../together.ts'
 import { checkCall, onAllRanks, withPath } from './calls.ts'
@@ -199,7 +200,7 @@ function decoderOf(name = 'utf-8') {
   try {
     decoder = new TextDecoder(name, { fatal: true, ignoreBOM: true })
   } catch {
-    throw new RangeError(`encoding is ${JSON.stringify(name)}; ${legal}`)
+    throw new RangeError(`encoding is ${show(name)}; ${legal}`)
   }
   const { encoding } = decoder
   if (/^(utf-16|iso-2022)/.test(encoding))

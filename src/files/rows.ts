@@ -6,6 +6,8 @@
  * rank follows the quotes of its part twice: as if the part began outside quotes, and as if inside. Then the ranks tell each other
  * the results, and each knows where its first row begins.
  */
+import { inspect } from 'node:util'
+import { refusal } from '../errors.ts'
 import { world, type Communicator } from '../index.ts'
 import { readTogether, type TextFile } from './lines.ts'
 import { checkCall } from './calls.ts'
@@ -65,18 +67,16 @@ export function rows<Name extends string = string>(
 /** Returns a copy, because the program may change its options after the call. */
 function checkLayout({ header, columns, separator }: TableOptions): TableOptions {
   if (header !== undefined && !(Number.isSafeInteger(header) && header >= 1))
-    throw new RangeError(`header is ${String(header)}; legal: the number of the line with the names, from 1 on`)
+    throw new RangeError(refusal('header', header, 'the number of the line with the names, from 1 on'))
   if (columns !== undefined) {
     if (!Array.isArray(columns) || columns.length === 0 || columns.some((name) => typeof name !== 'string'))
-      throw new TypeError(`columns is ${JSON.stringify(columns)}; legal: an array of names`)
+      throw new TypeError(`columns is ${inspect(columns)}; legal: an array of names`)
     const twice = duplicateOf(columns)
     if (twice !== undefined)
       throw new RangeError(`columns has the name ${JSON.stringify(twice)} twice; legal: one name for each column`)
   }
   if (separator !== undefined && (typeof separator !== 'string' || !/^[^"\r\n\x80-\uffff]$/.test(separator)))
-    throw new TypeError(
-      `separator is ${JSON.stringify(separator)}; legal: one ASCII character, but no quote and no line end`,
-    )
+    throw new TypeError(refusal('separator', separator, 'one ASCII character, but no quote and no line end'))
   return { header, columns: columns && [...columns], separator }
 }
 

@@ -234,6 +234,8 @@ describe('arrays in files', () => {
     expect(await read()).to.match(/has 191 bytes.* 192/)
     writeFileSync(path, saved("'<f8'", '(4, 2)', Buffer.alloc(64)))
     expect(await read({ type: Float32Array })).to.match(/^TypeError: type is .*Float64Array/)
+    expect(await read({ type: null })).to.match(/^TypeError: type is null; legal: Float64Array/)
+    expect(await read({ type: 'Float64Array' })).to.match(/^TypeError: type is "Float64Array"; legal: Float64Array/)
     expect(await read({ start: [1, 1], shape: [4, 1] })).to.match(
       /^RangeError: .*\[4, 1\] from \[1, 1\] on leaves the array/,
     )
