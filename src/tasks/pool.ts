@@ -11,6 +11,7 @@ import { session } from '../bootstrap/world.ts'
 import { isPromise } from '../globals.ts'
 import { allowFailure, ANY_SOURCE, finalize, MpiError, PROC_NULL, world, type Communicator } from '../index.ts'
 import { Link } from '../linked-list.ts'
+import { isOptions } from '../nearest.ts'
 import { quoteForShell } from '../text.ts'
 import { preloadMessagePack } from '../wire/codec.ts'
 import { Dealer } from './dealer.ts'
@@ -55,7 +56,11 @@ let backlogTime = 0
  * console.log(await square.map([1, 2, 3]))
  */
 export function pool<T extends Tasks>(tasks: T, options?: PoolOptions): Promise<Remotes<T>>
-export function pool<T extends Tasks, R>(tasks: T, body: (remotes: Remotes<T>) => R | Promise<R>): Promise<R>
+export function pool<T extends Tasks, R>(
+  tasks: T,
+  body: (remotes: Remotes<T>) => R | Promise<R>,
+  options?: PoolOptions,
+): Promise<R>
 export async function pool(
   tasks: Tasks,
   second: PoolOptions | ((remotes: Remotes<Tasks>) => unknown) = {},
@@ -63,8 +68,8 @@ export async function pool(
 ): Promise<unknown> {
   checkTasks(tasks)
   if (typeof third === 'function')
-    throw new TypeError('the body is the third argument; legal: pool(tasks, body), with options for each call or map')
-  const options = typeof second === 'function' ? {} : second
+    throw new TypeError('the body is the third argument; legal: pool(tasks, body, options)')
+  const options = typeof second !== 'function' ? second : isOptions(third) ? third : {}
   checkSettings(options, POOL_OPTIONS)
   if (refusal !== undefined) throw new Error(refusal)
   const names = Object.keys(tasks).join(', ')

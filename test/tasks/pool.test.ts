@@ -103,6 +103,15 @@ describe('a pool', function () {
     expect([code, stdout]).to.deep.equal([0, 'gave up\n'])
   })
 
+  it('takes the options that follow its body @more', async () => {
+    const text = `import { world } from 'zmpi'
+      import { pool } from 'zmpi/pool'
+      const tasks = { rank: () => (world.rank === 1 ? process.exit(4) : world.rank) }
+      console.log(await pool(tasks, ({ rank }) => Promise.all([rank(), rank()]), { retries: 1 }))`
+    const job = await zmpirun(['-n', '3', '--no-label', 'node', '--input-type=module', '-e', text])
+    expect([job.code, job.stdout], job.stderr).to.deep.equal([0, '[ 2, 2 ]\n'.repeat(2)])
+  })
+
   for (const size of [1, 3])
     it(`ends quietly while items run that nobody needs, on ${size} @more`, async () => {
       const job = await zmpirun(['-n', String(size), '--no-label', program('abandons.ts')])

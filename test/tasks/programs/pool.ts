@@ -203,6 +203,10 @@ throws(() => add.map([1], { chunkSize: 0 }), /chunkSize is 0; legal: a whole num
 throws(() => add.map([1], { chunkSize: '5' as never }), /chunkSize is '5'; legal: a whole number from 1 on/)
 throws(() => add.map([1], { chunksize: 3 } as never), /unknown option chunksize; legal: chunkSize, /)
 await rejects(pool(tasks, { retry: 3 } as never), /unknown option retry; legal: retries/)
+await rejects(
+  pool(tasks, () => {}, { retry: 3 } as never),
+  /unknown option retry; legal: retries/,
+)
 await rejects(pool(Promise.resolve(tasks) as never), /tasks is \[object Promise\]; legal: an object of functions/)
 await rejects(pool(tasks, { copyArguments: 0 as never }), /copyArguments is 0; legal: true or false/)
 throws(() => add.map(5 as never), /items of add is 5; legal: an array/)
