@@ -190,6 +190,18 @@ function warnOfOwnLock(name: string, acquired: Promise<unknown>): void {
 /** Bytes of all items in a queue beyond which `put` waits. */
 const MOST_BYTES = 100 * 1024 * 1024
 
+let hasWarnedOfLimits = false
+
+/** All other waits take limits, so a program may count on them here. */
+function warnOfLimits(limits: unknown): void {
+  const { timeout, signal } = Object(limits) as LockLimits
+  if (hasWarnedOfLimits || (timeout ?? signal) === undefined) return
+  hasWarnedOfLimits = true
+  process.emitWarning(
+    'take() of a queue ignores timeout and signal; next: to end the wait, let every rank call end(), or put an item that tells the taker to stop',
+  )
+}
+
 /** Values that some ranks put and others take, each once, in the order in which they came. */
 export async function queue<T>(communicator: Communicator = world): Promise<Queue<T>> {
   const { ask, change } = await create('queue', communicator)
@@ -208,7 +220,8 @@ export async function queue<T>(communicator: Communicator = world): Promise<Queu
       }
       clearTimeout(warning)
     },
-    async take() {
+    async take(limits?: unknown) {
+      if (limits !== undefined) warnOfLimits(limits)
       const item = await take()
       return item && (unpackItem(item) as T)
     },
