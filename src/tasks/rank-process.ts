@@ -23,6 +23,9 @@ const POLL_TIME = 0.1
 /** Milliseconds for which the pool reads from a rank that has ended. One that SIGKILL cannot end keeps its socket open. */
 const LAST_READ = 1000
 
+/** Milliseconds after which the pool replaces a rank that has lacked a task. The module may have that task again by then. */
+const OUTDATED_TIME = 5000
+
 /** A rank sends this when it has loaded the module. */
 export interface Loaded {
   readonly tasks: readonly string[]
@@ -74,6 +77,7 @@ export class RankProcess implements Worker {
   #hasUnread = false
   /** The error that ends its process. */
   #uncaught: Death['uncaught']
+  #outdated: NodeJS.Timeout | undefined
   hasReplied = false
   /** The pool has ended it. */
   isEnded = false
@@ -118,8 +122,7 @@ export class RankProcess implements Worker {
     mayCompute: boolean,
   ): void {
     const number = this.tasks?.indexOf(task) ?? -1
-    if (number < 0)
-      throw new Error(`${this.name} has no task ${task}, because the module has changed since the pool started`)
+    if (number < 0) this.#refuseTask(task)
     const isHeld = mayCompute && !this.connection.canWithdraw && performance.now() - this.#heardAt > FRESH
     const record = encoded ?? (isHeld ? packItem : encodeRecord)(isCall ? items[0] : { items, longestRest })
     const send = (): void => {
@@ -131,6 +134,13 @@ export class RankProcess implements Worker {
     if (!isHeld) return send()
     this.#sendHeld = send
     this.ask()
+  }
+
+  #refuseTask(task: string): never {
+    const replace = (): void => this.#pool.dealer.ready(this, { awaiting: [], isFull: true })
+    this.#outdated ??= setTimeout(replace, OUTDATED_TIME).unref()
+    const next = 'next: export it again, which the pool notices by itself, or restart this program'
+    throw new Error(`${this.name} has no task ${task}, because the module has changed since the pool started; ${next}`)
   }
 
   permit(count: number): void {
@@ -238,6 +248,11 @@ export class RankProcess implements Worker {
         // It comes too late: another attempt has taken its place.
         if (this.isEnded) return
         const { tasks, file: offer, hasQueue } = value as Loaded
+        // A file is empty for a moment while it is copied.
+        if (tasks.length === 0)
+          return this.reject(
+            new TypeError(`${file} exports no function, so the pool has no tasks; export each of them by itself`),
+          )
         if (offer !== undefined) this.connection.openFile(offer)
         if (hasQueue && this.#pool.sharesQueue(tasks)) this.taker = this.rank
         this.tasks = tasks

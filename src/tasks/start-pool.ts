@@ -315,8 +315,6 @@ class RankPool {
     }, SLOW_START)
     try {
       const names = await this.#launch()
-      if (names.length === 0)
-        throw new TypeError(`${this.file} exports no function, so the pool has no tasks; export each of them by itself`)
       this.#startTime = performance.now() - begun
       setOpen(this, true)
       this.#forRanks.unref()

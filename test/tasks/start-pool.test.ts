@@ -128,6 +128,7 @@ describe('a pool that a program starts', function () {
     'reads the last results of a rank that has died, also after it has written to it @more',
     'replaces ranks that have done enough or are too large @more',
     'warns of a limit of memory in bytes @more',
+    'ignores the timeout of a job, warns once, and names run @more',
     'tries again when the module did not load @more',
     'gives the error that has ended a rank as the cause @more',
     'says that the heap of a rank was full @more',
@@ -332,6 +333,12 @@ describe('a pool that a program starts', function () {
 
   for (const target of ['2>&1 | true', '> /dev/null 2> /dev/full'])
     it(`goes on if its output breaks: ${target} @more`, () => inShell(`"$@" ${target}`, 'logs.js', ''))
+
+  for (const change of ['has a further task', 'is empty for a moment', 'lacks a task for some time'])
+    it(`goes on if its module ${change} @more`, async () => {
+      const { ended, stdout, stderr } = start(change, 'changed-module.js')
+      expect([await ended, await stdout], (await stderr).slice(-2000)).to.deep.equal([0, 'done\n'])
+    })
 
   it('names a module that is not there or has no tasks, and finds the tasks of one in CommonJS @more', async () => {
     const { ended, stdout, stderr } = start('mistakes')

@@ -296,6 +296,16 @@ const rules: Record<string, () => Promise<void>> = {
     ok(warnings[0]?.endsWith('write memoryPerRank: 500'))
   },
 
+  async 'ignores the timeout of a job, warns once, and names run'() {
+    const warnings: string[] = []
+    process.on('warning', ({ message }) => warnings.push(message))
+    const settings = { ranks: 1, timeout: 0.05, signal: AbortSignal.abort() }
+    await (await start(settings)).close()
+    await using pool = await start(settings)
+    equal(await pool.tasks.wait(100), 100)
+    deepEqual(warnings, ['startPool ignores timeout; limit a call: tasks.work.run([…], { timeout: 50 })'])
+  },
+
   async 'tries again when the module did not load'() {
     writeFileSync(refusing, '')
     await rejects(start({ ranks: 2 }), ({ code, cause }: { code: string; cause: Error }) => {
