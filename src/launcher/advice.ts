@@ -202,6 +202,8 @@ const REMEDIES: Readonly<
     /Package subpath '.*' is not defined by .*\/zmpi\/package\.json/,
   "an import names the whole file: write '$1'": /Did you mean to import "([^"]+)"/,
   'a folder instead of a file': [/Directory import '([^']+)' .* imported from (.+)/, importOfDirectory],
+  'files of $1 are missing, as during npm ci or after a deployment: install zmpi there again, or start the program again':
+    /Cannot find module '(\/[^']*\/zmpi)\/dist\/lib\//,
   'an import names a file that is there, with its extension: correct that of $1 in $2':
     /Cannot find module '(\/[^']+)'.* imported from (.+)/,
   'this is an alias of tsconfig.json, which zmpirun does not read: npm install tsx, then zmpirun -n 2 node --import tsx program.ts':

@@ -346,6 +346,13 @@ Node.js v20.20.2`,
     next: /with its extension: correct that of \/home\/anna\/(my work\/)?helper in \/home\/anna\/(my work\/)?ring\.ts$/,
   },
   {
+    name: 'a rank that starts while zmpi is installed again',
+    printed: `Error [ERR_MODULE_NOT_FOUND]: Cannot find module '/srv/node_modules/zmpi/dist/lib/bootstrap/preload.js' imported from /srv/
+    at finalizeResolution (node:internal/modules/esm/resolve:283:11)`,
+    left: `Error [ERR_MODULE_NOT_FOUND]: Cannot find module '/srv/node_modules/zmpi/dist/lib/bootstrap/preload.js' imported from /srv/`,
+    next: /^files of \/srv\/node_modules\/zmpi are missing, as during npm ci/,
+  },
+  {
     name: 'an ES module called .cts',
     printed: `/home/anna/ring.cts:1
 import { world } from 'zmpi'
