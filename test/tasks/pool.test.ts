@@ -103,6 +103,14 @@ describe('a pool', function () {
     expect([code, stdout]).to.deep.equal([0, 'gave up\n'])
   })
 
+  it('does not excuse a rank that fails after the body @more', async () => {
+    const text = `import { world } from 'zmpi'
+      import { pool } from 'zmpi/pool'
+      await pool({ abs: Math.abs }, ({ abs }) => abs(1))
+      if (world.rank === 1) process.exit(4)`
+    expect((await zmpirun(['-n', '2', 'node', '--input-type=module', '-e', text])).code).to.equal(4)
+  })
+
   it('takes the options that follow its body @more', async () => {
     const text = `import { world } from 'zmpi'
       import { pool } from 'zmpi/pool'

@@ -117,6 +117,8 @@ describe('a pool that a program starts', function () {
     'gives up what takes too long',
     'replaces a rank whose endless task keeps its listener of SIGTERM from running @more',
     'gives up a map, and its items alone for their time @more',
+    'starts no further item of a piece after the loop has ended @more',
+    'runs exactly tasksPerRank calls on a rank that has more places @more',
     'runs several tasks on a rank @more',
     'gives each call the large arrays that it was called with @more',
     'gives each call the objects that it was called with, however many they are @more',

@@ -9,7 +9,7 @@ const how = process.argv[2]
 const hosts = how === 'hosts' ? ({ launcher: 'local', hosts: 'one,two' } as const) : {}
 const module = new URL('lock-tasks.js', import.meta.url)
 await using pool = await startPool<typeof import('./lock-tasks.ts')>(module, { ranks: 2, output: 'capture', ...hosts })
-const { dieInside, enter, dieWhileLeaving, enterLate } = pool.tasks
+const { dieInside, enter, tryToEnter, dieWhileLeaving, enterLate } = pool.tasks
 
 // Only in shared memory does a rank give a lock back without a message.
 if (how === 'memory') {
@@ -21,9 +21,9 @@ if (how === 'memory') {
   rmSync(directory, { recursive: true })
 }
 
-for (let round = 0; round < 3; round++) {
+for (const next of [enter, enter, enter, tryToEnter]) {
   const dead = await dieInside().catch((error: Error) => Number(/^rank (\d)/.exec(error.message)?.[1]))
-  equal(await enter(), dead)
-  equal(await enter(), undefined)
+  equal(await next(), dead)
+  equal(await next(), undefined)
 }
 console.log('done')

@@ -11,6 +11,11 @@ function computeUntil(file: string): void {
 
 export const dieInside = (): Promise<never> => mutex.run(() => process.exit(4))
 export const enter = (): Promise<number | undefined> => mutex.run((lostBy) => lostBy, { timeout: 20_000 })
+export async function tryToEnter(): Promise<number | string | undefined> {
+  const release = await mutex.tryAcquire()
+  await release?.()
+  return release === undefined ? 'taken' : release.lostBy
+}
 
 /** Gives the lock back when the other rank has found it taken. It dies before it has woken that rank. */
 export async function dieWhileLeaving(directory: string): Promise<never> {

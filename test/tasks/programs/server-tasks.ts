@@ -14,6 +14,7 @@ if (existsSync(crashing)) {
 const kept: Buffer[] = []
 
 export const pid = (): number => process.pid
+export const pidLater = (): Promise<number> => pause(2, process.pid)
 export const abort = (): unknown => world.abort(3)
 export const pidFor = (_item: number): number => process.pid
 export const same = <T>(value: T): T => value

@@ -131,6 +131,23 @@ const rules: Record<string, () => Promise<void>> = {
     ok((await pid()) !== second)
   },
 
+  async 'starts no further item of a piece after the loop has ended'() {
+    await using pool = await start({ ranks: 1 })
+    const { ticket } = pool.tasks
+    const items = Array.from({ length: 200 }, () => 20)
+    for await (const _ of ticket.completed(items, { chunkSize: items.length })) break
+    ok((await ticket(0)) < items.length)
+  },
+
+  async 'runs exactly tasksPerRank calls on a rank that has more places'() {
+    await using pool = await start({ ranks: 1, concurrency: 20, tasksPerRank: 3 })
+    const pids = await Promise.all(Array.from({ length: 9 }, () => pool.tasks.pidLater()))
+    deepEqual(
+      [...new Set(pids)].map((pid) => pids.filter((other) => other === pid).length),
+      [3, 3, 3],
+    )
+  },
+
   async 'runs several tasks on a rank'() {
     await using pool = await start({ ranks: 1, concurrency: 4, queueLimit: 1 })
     const { meet, waitFor, hang, pid, compute } = pool.tasks

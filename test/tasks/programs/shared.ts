@@ -134,6 +134,8 @@ for (let i = 0; i < 100; i++) many.push(await counter(i))
 if (process.platform === 'linux') ok(mapped() < before + 50)
 deepEqual(await Promise.all(many.map((each) => each.get())), [...many.keys()])
 
+await rejects(counter(NaN), /start is NaN; legal: a finite number/)
+await rejects(own.add('1' as never), /step is '1'; legal: a finite number/)
 await rejects(sharedArray(Float64Array, -1), /length is -1; legal/)
 // From 22 on, Node takes more memory from an addon than a host has.
 if (size > 1 && constants.MAX_LENGTH <= 2 ** 32)

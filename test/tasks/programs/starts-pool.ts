@@ -41,6 +41,7 @@ if (how === 'mistakes') {
   await rejects(tasks.wait(), { code: 'ERR_RANK_FAILED', message: /while it ran the task wait$/ })
   const wrong = startPool('./wrok.ts')
   await rejects(startPool(module, 2 as never), { message: 'options is 2; legal: an object with ranks, retries' })
+  await rejects(startPool({ ranks: 2 } as never), /module is an Object; legal: the URL or the path/)
   await rejects(wrong, {
     message: /^module \.\/wrok\.ts not found: there is no file \/.*\/wrok\.ts; .*import\.meta\.url/,
   })

@@ -187,12 +187,14 @@ describe('the dealer of a pool', () => {
     it('takes the items that a list had at the call', async () => {
       const { task } = tasksOf(dealer)
       const [emptied, filled, words, set] = [upTo(9), upTo(1000), ['a', 'b'], new Set(['c', 'd'])]
-      const results = Promise.all([emptied, filled, words, set].map((items) => task.map(items)))
+      const map = new Map([['e', 1]])
+      const results = Promise.all([emptied, filled, words, set, map].map((items) => task.map(items)))
       emptied.length = words.length = 0
       filled.push(-1, -2, -3)
       set.clear()
+      map.set('f', 2)
       await answerAll()
-      expect(await results).to.deep.equal([upTo(9), upTo(1000), ['a', 'b'], ['c', 'd']])
+      expect(await results).to.deep.equal([upTo(9), upTo(1000), ['a', 'b'], ['c', 'd'], [['e', 1]]])
     })
 
     it('takes all items of an iterator, whatever size its source states', async () => {
@@ -226,6 +228,22 @@ describe('the dealer of a pool', () => {
       goOn()
       await answerAll()
       expect(await results).to.deep.equal(expected)
+    })
+
+    it('sends a large item of an asynchronous iterator before that may change it, whatever the chunkSize', async () => {
+      const buffer = new Uint8Array(2 ** 21)
+      async function* blocks(): AsyncGenerator<Uint8Array> {
+        for (const value of [1, 2, 3]) yield await Promise.resolve(buffer.fill(value))
+      }
+      const sent: unknown[] = []
+      const send = worker.send.bind(worker)
+      worker.send = (id, piece) => {
+        for (const item of piece.items) sent.push((item as Uint8Array)[0])
+        send(id, piece)
+      }
+      void tasksOf(dealer).task.map(blocks(), { chunkSize: 3 })
+      await answerAll()
+      expect(sent).to.deep.equal([1, 2, 3])
     })
 
     it('sends the first item of an asynchronous iterator, although no second one comes', async () => {

@@ -348,6 +348,18 @@ describe('the calls and maps of a pool', () => {
       expect(await results.next().catch(String)).to.equal('RangeError: too large')
     })
 
+    it('give the first error, although a second one has come before the loop is back', async () => {
+      const workers = ['rank 0', 'rank 1', 'rank 2'].map((name) => new FakeWorker(dealer, name))
+      const results = task.completed([1, 2, 3], { chunkSize: 1 })
+      const first = results.next()
+      workers[0]?.answer()
+      await first
+      for (const worker of workers.slice(1))
+        worker.reply({ thrown: describeThrown(new RangeError(worker.name), 0, 'task') })
+      await setImmediate()
+      expect(await results.next().catch(String)).to.equal('RangeError: rank 1')
+    })
+
     it('end with the loop, but cost no worker and no item of another map', async () => {
       const workers = [new FakeWorker(dealer, 'rank 0'), new FakeWorker(dealer, 'rank 1')]
       const [first, second] = workers as [FakeWorker, FakeWorker]
@@ -365,6 +377,16 @@ describe('the calls and maps of a pool', () => {
       for (const worker of workers) expect(worker).to.include({ oldest: undefined, isEnded: false })
       expect(dealer.isNeeded).to.equal(false)
     })
+  })
+
+  it('report no progress of a map that has failed', async () => {
+    const [failing, late] = [new FakeWorker(dealer, 'rank 0'), new FakeWorker(dealer, 'rank 1')]
+    const progress: number[] = []
+    const results = task.map([1, 2], { chunkSize: 1, onProgress: (done) => progress.push(done) })
+    failing.reply({ thrown: describeThrown(new RangeError('too large'), 0, 'task') })
+    expect(await results.catch(String)).to.equal('RangeError: too large')
+    late.answer()
+    expect(progress).to.deep.equal([])
   })
 
   it('end a map with the error of its generator, and one without items at once', async () => {
