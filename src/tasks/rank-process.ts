@@ -77,7 +77,6 @@ export class RankProcess implements Worker {
   #hasUnread = false
   /** The error that ends its process. */
   #uncaught: Death['uncaught']
-  #outdated: NodeJS.Timeout | undefined
   hasReplied = false
   /** The pool has ended it. */
   isEnded = false
@@ -138,7 +137,7 @@ export class RankProcess implements Worker {
 
   #refuseTask(task: string): never {
     const replace = (): void => this.#pool.dealer.ready(this, { awaiting: [], isFull: true })
-    this.#outdated ??= setTimeout(replace, OUTDATED_TIME).unref()
+    setTimeout(replace, OUTDATED_TIME).unref()
     const next = 'next: export it again, which the pool notices by itself, or restart this program'
     throw new Error(`${this.name} has no task ${task}, because the module has changed since the pool started; ${next}`)
   }
