@@ -13,7 +13,7 @@ import { choose, isOfState, isPart, latestOf, markOf, partName } from './version
 /** A network file system may show new files late: so often are they looked for, with so many milliseconds in between. */
 const SEARCHES = 120
 const SEARCH_PAUSE = 500
-/** Most missing files that an error names. */
+/** Most missing files that a message names. */
 const MOST_NAMED = 8
 
 export type Command = Pick<Description, 'program' | 'arguments'>
@@ -78,7 +78,7 @@ export async function findOrigin(
       continue
     }
     if (choice.kind === 'missing' || (choice.kind === 'first' && latest > 0)) {
-      const lost = choice.kind === 'missing' ? choice.names.slice(0, MOST_NAMED).join(', ') : `version ${latest}`
+      const lost = choice.kind === 'missing' ? listOf([...choice.names, ...damaged]) : `version ${latest}`
       throw new HopelessError(
         `the state in ${directory} is not whole: ${lost} missing or damaged; bring the files back, or start anew: ${removalOf(directory, names)}`,
       )
@@ -87,6 +87,7 @@ export async function findOrigin(
       print(`warning: the hosts do not share ${directory}: a host that is lost takes its part of the state with it`)
     const version = latestOf(names)
     if (choice.kind === 'first') {
+      warnOfLoss(search, [...damaged])
       if (choice.isDone) print(`starts anew, because the job whose state is in ${directory} has ended well`)
       return { version, content: undefined }
     }
@@ -100,12 +101,20 @@ export async function findOrigin(
     const dealing = new Dealing(ranks, directory, chosen, byPart, rows)
     const broken = (await fromAllRanks(ranks, () => dealing.read())).flat()
     for (const name of broken) damaged.add(name)
-    if (broken.length === 0) {
-      tellOrigin(search, chosen, names)
-      return { version, content: await dealing.deal() }
-    }
-    print(`warning: ${broken.join(', ')} in ${directory} damaged: looks for an older version`)
+    if (broken.length > 0) continue
+    warnOfLoss(search, [...choice.missing, ...damaged])
+    if (chosen[0]?.version !== choice.newest)
+      print('warning: two runs have failed from the newest version of the state: goes back to the one before it')
+    tellOrigin(search, chosen, names)
+    return { version, content: await dealing.deal() }
   }
+}
+
+const listOf = (names: readonly string[]): string => [...new Set(names)].slice(0, MOST_NAMED).join(', ')
+
+function warnOfLoss({ directory, print }: Search, parts: readonly string[]): void {
+  if (parts.length > 0)
+    print(`warning: ${listOf(parts)} in ${directory} missing or damaged: goes back to an older version`)
 }
 
 interface View {

@@ -24,8 +24,13 @@ export interface StatePart {
 
 export type Choice =
   | { readonly kind: 'first'; readonly isDone: boolean }
-  /** `parts`: by rank. `newest`: the newest version that is complete. */
-  | { readonly kind: 'version'; readonly parts: readonly StatePart[]; readonly newest: number }
+  /** `parts`: by rank. `newest`: the newest version that is complete. `missing`: the parts that a later one has lost. */
+  | {
+      readonly kind: 'version'
+      readonly parts: readonly StatePart[]
+      readonly newest: number
+      readonly missing: readonly string[]
+    }
   /** A version was complete, and none is now. */
   | { readonly kind: 'missing'; readonly names: readonly string[] }
 
@@ -80,17 +85,23 @@ export function choose(names: readonly string[], parts: readonly StatePart[]): C
     known.flatMap(({ version, kind }) => (kinds.includes(kind) ? version : []))
   const done = highest(versionsOf('done'))
   const [newest, older = newest] = completeVersions(parts.filter(({ version }) => version > done))
+  const wasComplete = highest([...versionsOf('complete', 'begun'), ...parts.flatMap(({ before }) => before?.[0] ?? [])])
   if (newest !== undefined && older !== undefined) {
     const latest = newest[0]?.version ?? 0
     const attempts = versionsOf('begun').filter((version) => version === latest).length
-    return { kind: 'version', parts: attempts < MOST_ATTEMPTS ? newest : older, newest: latest }
+    const missing = wasComplete > latest ? missingOf(wasComplete, parts) : []
+    return { kind: 'version', parts: attempts < MOST_ATTEMPTS ? newest : older, newest: latest, missing }
   }
-  const lost = highest([...versionsOf('complete', 'begun'), ...parts.flatMap(({ before }) => before?.[0] ?? [])])
-  if (lost <= done) return { kind: 'first', isDone: done > 0 }
+  if (wasComplete <= done) return { kind: 'first', isDone: done > 0 }
+  return { kind: 'missing', names: missingOf(wasComplete, parts) }
+}
+
+/** The names of the parts that a version lacks. */
+function missingOf(lost: number, parts: readonly StatePart[]): string[] {
   const left = parts.filter(({ version }) => version === lost)
   const all = left.slice(0, 1).flatMap((part) => Array.from({ length: part.parts }, (_, rank) => ({ ...part, rank })))
   const missing = all.filter(({ rank }) => !left.some((part) => part.rank === rank)).map(partName)
-  return { kind: 'missing', names: missing.length > 0 ? missing : [`${lost}-*.part`] }
+  return missing.length > 0 ? missing : [`${lost}-*.part`]
 }
 
 /** The parts of each complete version by rank, the newest first. */

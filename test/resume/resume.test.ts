@@ -412,6 +412,7 @@ describe('a loop that goes on from saved state', () => {
     const { code, stderr } = await run(...words)
     expect(code).to.equal(1)
     expect(stderr).to.match(/is that of 1 rank, and this job has 2: start it with -n 1/)
+    expect(stderr).to.include('next: start it with -n 1\n')
     const again = await zmpirun(['-n', '1:2', ...words], { cwd, timeout: 60_000 })
     expect(again.code).to.equal(0)
     expect(again.stderr)

@@ -33,5 +33,6 @@ for await (const step of steps(Number(count))) {
   if (way === 'breaks' && step === 5) break
   if (way === 'one breaks' && step === 5 && world.rank === 1) break
 }
+if (process.env.FAILS_BEHIND) process.exit(3)
 const last = await total()
 if (world.rank === 0) console.log(`result ${state.sum} ${last}`)

@@ -90,6 +90,6 @@ describe('versions of a state', () => {
 
   it('need one part only, if that is all there is to them', () => {
     const part: StatePart = { version: 1, run: '0000000a', rank: 3, parts: 1, step: 0, before: null }
-    expect(choose([partName(part)], [part])).to.deep.equal({ kind: 'version', parts: [part], newest: 1 })
+    expect(choose([partName(part)], [part])).to.deep.equal({ kind: 'version', parts: [part], newest: 1, missing: [] })
   })
 })
