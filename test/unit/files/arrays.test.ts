@@ -196,6 +196,8 @@ describe('arrays in files', () => {
     const [rank] = ranksOf(1)
     writeFileSync(path, saved("'>i2'", '(2,)', Buffer.from([0, 1, 1, 0])))
     expect((await readArray(path, {}, rank)).array).to.deep.equal(Int16Array.of(1, 256))
+    writeFileSync(path, saved("'>f4'", '(2,)', Buffer.from('3f800000c0000000', 'hex')))
+    expect((await readArray(path, {}, rank)).array).to.deep.equal(Float32Array.of(1, -2))
     writeFileSync(path, saved("'|b1'", '()', Buffer.from([1])))
     for (const each of ranksOf(3))
       expect(await readArray(path, {}, each)).to.deep.equal({

@@ -224,6 +224,7 @@ describe('a state as a file', () => {
 
   for (const [name, state, message] of [
     ['a function', { on: () => {} }, /^state\.on is a function, which cannot be saved/],
+    ['a SharedArrayBuffer', { memory: new SharedArrayBuffer(8) }, /^state\.memory is shared memory/],
     ['an instance of a class', { list: [new (class Rod extends Map {})()] }, /^state\.list\[0\] is an instance of Rod/],
     ['a getter', { rod: Object.defineProperty({}, 'mean', { get: () => 1 }) }, /^state\.rod\.mean is a getter/],
     ['a symbol as key', { rod: { [Symbol('id')]: 1 } }, /^state\.rod is an object with the key Symbol\(id\)/],
