@@ -6,7 +6,7 @@ import { readFileSync, readdirSync } from 'node:fs'
 import { hostname } from 'node:os'
 import { MpiError, readOr } from '../errors.ts'
 import { Endpoint } from '../p2p/endpoint.ts'
-import { describeWaiting, missedWithin, CHANGES, type CallSite } from '../p2p/operation.ts'
+import { describeWaiting, missedWithin, CHANGES, FINALIZED, type CallSite } from '../p2p/operation.ts'
 import { PostedReceive } from '../p2p/receive.ts'
 import type { Limits } from '../p2p/waits.ts'
 import type { AgentMessage, ControlClient, Entry, RankMessage, Unreceived } from '../protocol/control.ts'
@@ -358,7 +358,7 @@ export class RankSession {
         (error: unknown) => error,
       )
       failure = await Promise.race([ending, new Promise((_, reject) => (this.#onDeadlock = reject))])
-      endpoint.giveUp({ code: 'ERR_FREED', text: 'was given up by finalize()' })
+      endpoint.giveUp(FINALIZED)
       const { untold } = endpoint.disagreement
       if (untold !== undefined) this.#control?.send({ type: 'disagreement', reason: untold })
       this.#options.facts.atLast()

@@ -42,6 +42,10 @@ export interface Collectives {
 const PATIENCE = 5000
 
 interface Question {
+  /** The rank that was asked. */
+  readonly source: number
+  /** Fails the call without that rank's answer. */
+  readonly giveUp: () => void
   readonly timer: NodeJS.Timeout
   /** Called with the error once the other side is known. */
   readonly settle: ((error: MpiError) => void)[]
@@ -149,6 +153,11 @@ export class Disagreement {
     )
   }
 
+  /** A process has left, so it will not answer. */
+  departed(rank: number): void {
+    for (const { source, giveUp } of this.#questions.values()) if (source === rank) giveUp()
+  }
+
   packet(peer: Correspondent, header: Header, body: Body): void {
     const { context, tag: call, flags } = header
     const text = textOf(body, header.bytes)
@@ -163,8 +172,9 @@ export class Disagreement {
       asked.settle.push(settle)
       return
     }
-    const timer = setWaitLimit(() => this.#conclude(context, call, source, 'another collective'), PATIENCE)
-    this.#questions.set(key, { settle: [settle], timer })
+    const giveUp = (): void => this.#conclude(context, call, source, 'another collective')
+    const timer = setWaitLimit(giveUp, this.#peer(source).departure === undefined ? PATIENCE : 0)
+    this.#questions.set(key, { source, giveUp, settle: [settle], timer })
     this.#say(source, context, call, 0, this.#describe(context, call))
   }
 

@@ -303,6 +303,7 @@ export class Endpoint implements Receiver {
     const peer = this.peers.get(rank)
     if (peer.departure === undefined) this.look()
     if (!peer.departed(departure, (send) => endedError(send, departure, this.sites.of(send)))) return
+    this.disagreement.departed(rank)
     this.#board?.departed(rank)
     const error = (receive: PostedReceive): Error =>
       this.inbox.error(receive, this.#departures.cause(receive, peer), this.sites.of(receive))
@@ -352,6 +353,8 @@ export class Endpoint implements Receiver {
     this.failedCalls.end()
     this.inbox.abandon(undefined, () => true, error)
     for (const peer of this.peers) peer.abandon(error, error)
+    // Answers to those operations may be under way.
+    this.peers.own.drop(this.rank)
     this.#board?.giveUp()
   }
 

@@ -7,7 +7,7 @@ import { Arrival, keep } from './arrival.ts'
 import type { Delivery } from './delivery.ts'
 import type { Disagreement } from './disagreement.ts'
 import type { FailedCalls } from './failed-calls.ts'
-import { freedMeanwhileError, isCollective, queuedText, waitText } from './operation.ts'
+import { FINALIZED, freedMeanwhileError, isCollective, queuedText, waitText } from './operation.ts'
 import type { Cause, Scope, DescribedWait } from './operation.ts'
 import { MatchList } from './matching.ts'
 import type { Peer, PeerMessages } from './peer.ts'
@@ -66,7 +66,7 @@ export class Inbox implements PeerMessages {
   readonly #posted = new MatchList<PostedReceive>(true)
   readonly #probes = new MatchList<PostedReceive>(true)
   readonly #freed = new FreedContexts()
-  /** True once the script has ended: nobody will post a receive again. */
+  /** True once the script has ended. Only calls that it has not awaited may still post a receive. */
   #isClosing = false
 
   constructor(
@@ -91,7 +91,10 @@ export class Inbox implements PeerMessages {
       else this.#posted.add(receive)
       return false
     }
-    if (arrival.announced) this.#peer(arrival.source).transfers.grant(receive, arrival)
+    if (this.#isRefused(arrival)) {
+      this.#endWait(receive)
+      receive.reject(this.error(receive, FINALIZED))
+    } else if (arrival.announced) this.#peer(arrival.source).transfers.grant(receive, arrival)
     else {
       const { source, bytes, id, synchronous, isFetched } = arrival
       const peer = this.#peer(source)
@@ -180,7 +183,7 @@ export class Inbox implements PeerMessages {
   }
 
   fetch(arrival: Arrival): void {
-    this.#peer(arrival.source).transfers.fetch(arrival)
+    if (!this.#isRefused(arrival)) this.#peer(arrival.source).transfers.fetch(arrival)
   }
 
   /** The error of an operation that is given up, with what lies here unreceived. `site`: where it was called, if more is known. */
@@ -263,6 +266,11 @@ export class Inbox implements PeerMessages {
     }
   }
 
+  /** True if the script has ended and the sender was told so. The message stays here for the report of what nobody has received. */
+  #isRefused(arrival: Arrival): boolean {
+    return this.#isClosing && arrival.announced && !this.#peer(arrival.source).transfers.awaitsAnswer(arrival)
+  }
+
   #isUnwanted(arrival: Arrival): boolean {
     return this.#freed.has(arrival.context) || this.#isOfFailedCall(arrival)
   }
@@ -276,6 +284,7 @@ export class Inbox implements PeerMessages {
     const { source, bytes, id, announced, synchronous, signature, isFetched } = arrival
     // The program does not know the messages of collectives.
     if (signature === 0) this.#freed.count(arrival)
+    if (this.#isRefused(arrival)) return
     const peer = this.#peer(source)
     if (isFetched) {
       // Its payload was asked for and will arrive. Then the sender gets `done`.

@@ -61,6 +61,8 @@ export interface Cause {
   readonly peer?: number
 }
 
+export const FINALIZED: Cause = { code: 'ERR_FREED', text: 'was given up by finalize()' }
+
 /** A captured call stack. Reading it is expensive, so it is read only for an error text. */
 export interface CallSite {
   /** A string, unless the program has set `Error.prepareStackTrace`. */

@@ -189,6 +189,7 @@ class Loopback implements Transport {
   readonly #deliver: (header: Header, body: Body) => void
   #queue: (readonly [header: Header, body: Body])[] = []
   #isDelivering = false
+  #isDropped = false
 
   constructor(deliver: (header: Header, body: Body) => void) {
     this.#deliver = deliver
@@ -205,7 +206,7 @@ class Loopback implements Transport {
   }
 
   poll(): void {
-    if (this.#isDelivering) return
+    if (this.#isDelivering || this.#isDropped) return
     this.#isDelivering = true
     // Each packet may be answered by others.
     for (const [header, body] of this.#queue) {
@@ -222,7 +223,9 @@ class Loopback implements Transport {
     return this.#queue.length
   }
 
-  drop(): void {}
+  drop(): void {
+    this.#isDropped = true
+  }
 
   async close(): Promise<void> {}
 }
@@ -345,6 +348,11 @@ export class Transfers {
 
   announced(arrival: Arrival): void {
     this.#announced.set(arrival.id, arrival)
+  }
+
+  /** False once an announced message was refused. The peer then forgets it, and takes another answer for a fault. */
+  awaitsAnswer({ id }: Arrival): boolean {
+    return this.#announced.has(id)
   }
 
   /** Nobody will receive an announced message. */

@@ -1,6 +1,7 @@
 import { expect } from 'chai'
 import { Random } from '../support/random.ts'
 import { runCareless, runSession, runSurvivors, runThrower } from './collective-jobs.ts'
+import { runEnding } from './endings.ts'
 import { generate } from './generate.ts'
 import { MEMORY_LENGTHS, runOverMemory } from './over-memory.ts'
 import { PROCESS_LENGTHS, runOverProcesses } from './over-processes.ts'
@@ -66,6 +67,15 @@ describe('random collective calls take overlapping arrays, and a disagreement is
     it(`with the calls of seed ${seed}`, async () => {
       expect(await runCareless(seed), `npm run chaos -- --over careless --seed ${seed}`).to.equal(undefined)
     })
+})
+
+describe('ranks that end at random moments keep the protocol @more', function () {
+  this.timeout(120_000)
+
+  it('in 300 jobs', async () => {
+    for (let seed = 1; seed <= 300; seed++)
+      expect(await runEnding(seed), `npm run chaos -- --over endings --seed ${seed}`).to.equal(undefined)
+  })
 })
 
 describe('a session goes on after errors at random moments @more', function () {
