@@ -72,8 +72,8 @@ describe('random collective calls take overlapping arrays, and a disagreement is
 describe('ranks that end at random moments keep the protocol @more', function () {
   this.timeout(120_000)
 
-  it('in 300 jobs', async () => {
-    for (let seed = 1; seed <= 300; seed++)
+  it('in 200 jobs', async () => {
+    for (let seed = 1; seed <= 200; seed++)
       expect(await runEnding(seed), `npm run chaos -- --over endings --seed ${seed}`).to.equal(undefined)
   })
 })

@@ -2,6 +2,7 @@
 import type { Algorithms } from '../../src/collectives/select.ts'
 import { ContextIds, Group } from '../../src/comm/group.ts'
 import { RankCommunicator } from '../../src/comm/rank-communicator.ts'
+import { MpiError } from '../../src/errors.ts'
 import { Endpoint } from '../../src/p2p/endpoint.ts'
 import type { Receiver } from '../../src/transport/transport.ts'
 import { JOB, type OpenNetwork } from './networks.ts'
@@ -14,6 +15,8 @@ export interface JobOptions {
   readonly hosts?: readonly number[]
   /** Forced algorithms. */
   readonly algorithms?: Algorithms
+  /** The ranks that have begun to end. As after `finalize()`, they start no operation. */
+  readonly ending?: ReadonlySet<number>
 }
 
 export interface TestJob {
@@ -59,7 +62,10 @@ export async function makeJob(size: number, open: OpenNetwork, options: JobOptio
       new RankCommunicator(
         {
           rank: endpoint.rank,
-          endpoint: () => endpoint,
+          endpoint: () => {
+            if (options.ending?.has(endpoint.rank) === true) throw new MpiError('ERR_FREED', 'communication has ended')
+            return endpoint
+          },
           contexts: new ContextIds(endpoint.rank, size),
           algorithms: options.algorithms,
           hosts: options.hosts,
