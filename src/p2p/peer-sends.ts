@@ -7,7 +7,8 @@
  *   announced   The message is large, or has waited for more than a moment. Its envelope goes ahead. The receiver asks for
  *               the payload when a receive matches it (rendezvous).
  *   followed    The message is of medium length and most credit is there. The payload follows its envelope at once.
- *   supplied    The message is small and was announced. The payload follows as soon as there is credit.
+ *   supplied    The message is small and was announced. The payload follows as soon as there is credit, and later messages get none
+ *               before it.
  *   buffered    The receiver has not asked for a moment. The promise resolves, and the payload is sent, if there is credit and the
  *               transport needs no event loop for that. Else it is copied. If the receiver can read the copy by itself, it is told the
  *               address. Ranks that wait for each other in their sends do not wait for that moment, see `SendCycles`.
@@ -30,12 +31,13 @@ const [BYTES_TO_DEFER, TICKS_TO_OPEN] = [8 << 20, PATIENCE]
 const FIRST_SENDS = 4
 /** A long payload that leaves unasked takes a slower way. That pays only if the program computes so much that it sends less than this. */
 const BYTES_PER_MILLISECOND = 100_000
+/** If more sends than this could not be buffered, the clock tries less often. Else it would leave no time to move them. */
+const LOOKS_PER_TICK = 500
 const WITHDRAWN = 'its message was withdrawn'
 const KEPT = 'its message can still be received'
 
 /** Collectives do not count: they post their receives before they wait. */
-const awaitsMatch = ({ id, signature, granted, settled }: Outgoing): boolean =>
-  id !== 0 && signature === 0 && !granted && !settled
+const awaitsMatch = ({ signature, granted, settled }: Outgoing): boolean => signature === 0 && !granted && !settled
 
 const totalBytes = (sends: readonly Outgoing[]): number => sends.reduce((sum, { bytes }) => sum + bytes, 0)
 
@@ -49,7 +51,7 @@ export class PeerSends {
   readonly #announced = new Map<number, Outgoing>()
   /** The announced sends that are small. Their payloads follow as soon as there is credit. */
   readonly #small = new Set<Outgoing>()
-  /** Sends whose promises had not settled at the last tick. */
+  /** The announced sends whose promises had not settled at the last tick. */
   readonly #unsettled = new Set<Outgoing>()
   /** Sends that the receiver will not match before a send of its own has resolved. */
   readonly #postponed = new Set<Outgoing>()
@@ -60,8 +62,12 @@ export class PeerSends {
   /** The time at which all long payloads so far would have left at `BYTES_PER_MILLISECOND`. Kept only if the window has grown. */
   #busyUntil = 0
   #ticksToOpen = TICKS_TO_OPEN
+  /** The sends that the clock could not buffer at its latest try, less `LOOKS_PER_TICK` for each tick since. It tries again at 0. */
+  #looksInVain = 0
   /** True if credit has run out and the peer has not answered for a moment. Then sends are announced at once. */
   #isStalled = false
+  /** True from a stall until much credit is back. The peer may answer, but it leaves messages unreceived. So no send waits for credit. */
+  #isCreditHeld = false
   /** The tick of the peer's last answer, and the tick in which this rank noticed that the peer had started. */
   #answeredAt = 0
   #startedAt = -1
@@ -79,36 +85,35 @@ export class PeerSends {
     this.#connection.needsCredit = true
     send.turn = clock.now
     this.#open.begin(send, isLasting)
-    if (this.#waiting.size > 0 || !this.#start(send)) {
-      this.#waiting.add(send)
-      this.#connection.isBlocked = true
-    }
+    if (this.#waiting.size > 0 || !this.#start(send)) this.#waiting.add(send)
+    this.#keepOrder()
     if (send.settled) return
-    this.#unsettled.add(send)
+    if (send.id !== 0) this.#unsettled.add(send)
     if (this.#connection.isOwn) {
       // If no receive waits for the message, nothing comes of waiting.
       this.#connection.transport.poll()
-      this.tick(Infinity)
+      if (send.id !== 0) this.#bufferUnlessAwaited(send, Infinity)
+      if (this.#waiting.size > 0) this.#announceWaiting(true)
     }
     clock.start()
   }
 
   refilled(): void {
     this.#noteAnswer()
-    if (this.#small.size > 0 && this.#connection.window.isRoomy) this.#supply()
+    if (this.#connection.window.isRoomy) {
+      this.#isCreditHeld = false
+      if (this.#small.size > 0) this.#supply()
+    }
     this.#drain()
-    this.#connection.needsCredit = this.#waiting.size > 0 || this.#isStalled || this.#small.size > 0
+    this.#connection.needsCredit = this.#waiting.size > 0 || this.#isCreditHeld || this.#small.size > 0
   }
 
   /** A tick of the clock is over. Returns true while there is a send for which the clock must go on. */
   tick(due: number): boolean {
     this.#noteDelay()
     if (this.#deferred.size > 0) this.#resumeDeferred()
-    for (const send of this.#unsettled) {
-      if (send.turn < due && send.id !== 0 && !this.#isExpected(send, due))
-        this.#bufferUnlessAwaited(send, due - send.turn)
-      if (send.settled) this.#unsettled.delete(send)
-    }
+    this.#looksInVain = Math.min(this.#looksInVain, this.#unsettled.size) - LOOKS_PER_TICK
+    if (this.#looksInVain <= 0) this.#bufferOverdue(due)
     const { first } = this.#waiting
     if (first !== undefined && (first.isLimited || !this.#isExpected(first, due))) {
       // While the receiver answers, it returns credit. Announcements would only make later messages slower.
@@ -141,7 +146,7 @@ export class PeerSends {
 
   /** Waits no longer for the receiver. Returns true if that has settled a send. */
   bufferAll(): boolean {
-    const sends = [...this.#unsettled].filter(({ settled }) => !settled)
+    const sends = [...this.#unsettled, ...this.#waiting].filter(({ settled }) => !settled)
     if (this.#waiting.size > 0) this.#announceWaiting(true)
     for (const send of sends) if (send.id !== 0) this.#bufferUnlessAwaited(send, Infinity)
     return sends.some(({ settled }) => settled)
@@ -215,9 +220,9 @@ export class PeerSends {
   cancel(send: Outgoing, error: (fate: string) => Error): void {
     // A receive has matched it, and its payload is being read: it completes.
     if (send.isMoving) return
-    if (this.#waiting.remove(send)) {
+    if (send.id === 0 && this.#waiting.remove(send)) {
       this.#open.over(send)
-      this.#connection.isBlocked = this.#waiting.size > 0
+      this.#keepOrder()
       send.reject(error(WITHDRAWN))
     } else if (!send.isIntact) this.#withdraw(send, spoiledError(send, this.#sites.of(send)))
     else if (send.hasLeft) send.reject(error(KEPT))
@@ -278,6 +283,16 @@ export class PeerSends {
     return this.#ticksToOpen > 0 && transport.limits(rank).isProvisional === true
   }
 
+  #bufferOverdue(due: number): void {
+    this.#looksInVain = 0
+    for (const send of this.#unsettled) {
+      const isOverdue = send.turn < due && !this.#isExpected(send, due)
+      if (isOverdue) this.#bufferUnlessAwaited(send, due - send.turn)
+      if (send.settled) this.#unsettled.delete(send)
+      else if (isOverdue) this.#looksInVain++
+    }
+  }
+
   #resumeDeferred(): void {
     this.#ticksToOpen--
     if (this.#isOpening) return
@@ -300,7 +315,8 @@ export class PeerSends {
       return true
     }
     if (bytes > connection.eagerLimit || this.#isStalled) return this.#announce(send)
-    if (!connection.window.takeEager(bytes)) return false
+    // Earlier payloads get credit first. If later messages held it, each earlier one would take a round trip.
+    if (this.#small.size > 0 || !connection.window.takeEager(bytes)) return this.#isCreditHeld && this.#announce(send)
     if (send.synchronous) {
       this.#number(send)
       send.granted = true
@@ -319,13 +335,22 @@ export class PeerSends {
     this.#connection.needsCredit = true
     this.#drain()
     this.#isStalled = isSilent
+    this.#isCreditHeld ||= isSilent
   }
 
   #drain(): void {
     const waiting = this.#waiting
     if (waiting.size === 0) return
-    for (let next = waiting.first; next !== undefined && this.#start(next); next = waiting.first) waiting.remove(next)
-    this.#connection.isBlocked = waiting.size > 0
+    for (let next = waiting.first; next !== undefined && this.#start(next); next = waiting.first) {
+      waiting.remove(next)
+      if (!next.settled) this.#unsettled.add(next)
+    }
+    this.#keepOrder()
+  }
+
+  /** Lets no message leave at once while earlier ones wait for credit. */
+  #keepOrder(): void {
+    this.#connection.isBlocked = this.#waiting.size > 0 || this.#small.size > 0
   }
 
   /** Sends the envelope ahead. Returns false if there is no credit for it. */
@@ -335,11 +360,12 @@ export class PeerSends {
     if (!connection.window.takeAnnouncement()) return false
     this.#number(send)
     if (connection.window.growth > 0) this.#notePace(bytes)
+    const isSmall = bytes <= connection.eagerLimit
     const isFollowed = this.#mayFollow(send) && connection.window.takeSpare(bytes)
     connection.announce(send, isFollowed)
     if (isFollowed) this.#follow(send, connection.pieceBytes)
-    else if (bytes <= connection.eagerLimit && bytes > 0 && !synchronous) this.#small.add(send)
-    if (this.#isStalled) this.#bufferUnlessAwaited(send, 0)
+    else if (isSmall && bytes > 0 && !synchronous) this.#small.add(send)
+    if (this.#isStalled || (this.#isCreditHeld && isSmall)) this.#bufferUnlessAwaited(send, 0)
     return true
   }
 
@@ -520,6 +546,7 @@ export class PeerSends {
 
   #forget(send: Outgoing): void {
     this.#announced.delete(send.id)
+    this.#unsettled.delete(send)
     this.#postponed.delete(send)
     this.#deferred.delete(send)
     this.#withheld.delete(send)

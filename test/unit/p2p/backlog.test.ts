@@ -1,4 +1,5 @@
 import { expect } from 'chai'
+import { setImmediate as turn } from 'node:timers/promises'
 import { OVERHEAD_BYTES } from '../../../src/p2p/connection.ts'
 import { FLAG_FOLLOWED, FLAG_SYNCHRONOUS, Kind } from '../../../src/wire/header.ts'
 import { rawCodeOf } from '../../../src/wire/payload.ts'
@@ -89,6 +90,45 @@ describe('a backlog of small messages', () => {
     for (const id of [first?.id, others[0]?.id]) rank.arrive({ kind: Kind.done, peerId: id ?? 0 })
     expect([...rank.endpoint.buffered()]).to.have.length(2)
     await rank.endpoint.close()
+  })
+})
+
+describe('a sender whose small messages wait for credit', () => {
+  const COST = 100 + OVERHEAD_BYTES
+  let rank: Rank
+  /** Whether the send resolves at once. */
+  const leaves = (): Promise<unknown> => Promise.race([rank.send(new Uint8Array(100)).then(() => true), turn(false)])
+  const counts = (): number[] => [Kind.eager, Kind.announce, Kind.data].map((kind) => rank.sent(kind).length)
+
+  beforeEach(async () => {
+    rank = new Rank()
+    await Promise.all(Array.from({ length: 12 }, () => rank.send(new Uint8Array(100))))
+    expect(counts()).to.deep.equal([6, 6, 0])
+  })
+  afterEach(() => rank.endpoint.close())
+
+  it('announces the next one at once, also after an answer of a receiver that leaves the earlier ones', async () => {
+    const peerId = rank.sent(Kind.announce).at(-1)?.id ?? 0
+    rank.arrive({ kind: Kind.grant, peerId, id: 9, slots: 1 })
+    rank.arrive({ kind: Kind.done, peerId })
+    expect(await leaves()).to.equal(true)
+    expect(counts()).to.deep.equal([6, 7, 1])
+  })
+
+  it('keeps a little credit for the earlier ones', async () => {
+    rank.arrive({ kind: Kind.credit, credit: 420, slots: 1 })
+    await leaves()
+    expect(counts()).to.deep.equal([6, 7, 0])
+  })
+
+  it('lets the next one wait while credit comes back, and sends whole messages again afterwards', async () => {
+    rank.arrive({ kind: Kind.credit, credit: 2 * COST, slots: 2 })
+    rank.arrive({ kind: Kind.credit, credit: 420, slots: 1 })
+    const next = leaves()
+    expect(counts()).to.deep.equal([6, 6, 2])
+    rank.arrive({ kind: Kind.credit, credit: 4 * COST, slots: 3 })
+    expect(counts()).to.deep.equal([7, 6, 6])
+    expect(await next).to.equal(true)
   })
 })
 

@@ -183,3 +183,48 @@ describe('the sends to a peer', () => {
     }
   })
 })
+
+describe('thousands of sends that cannot be buffered', () => {
+  const COUNT = 5000
+
+  /** Begins the sends. Returns a function that tells how often zmpi has looked at each since then, on average. */
+  function flood(peer: Peer): () => number {
+    let looks = 0
+    for (let index = 0; index < COUNT; index++) {
+      const send = begin(peer, true)
+      let { settled } = send
+      const get = (): boolean => {
+        looks++
+        return settled
+      }
+      const set = (value: boolean): void => {
+        settled = value
+      }
+      Object.defineProperty(send, 'settled', { get, set })
+    }
+    return () => looks / COUNT
+  }
+
+  it('are not looked at while they wait for credit', () => {
+    const { peer } = open(0)
+    const looks = flood(peer)
+    for (let tick = 0; tick < 100; tick++) peer.sends.tick(tick)
+    expect(looks()).to.be.below(1)
+  })
+
+  it('are not looked at in every tick once they are announced, but others are still buffered', () => {
+    const { peer } = open(1 << 20)
+    peer.window.availableSlots += COUNT
+    const looks = flood(peer)
+    for (let tick = 0; tick < 100; tick++) peer.sends.tick(tick)
+    expect(looks()).to.be.below(20)
+    const other = begin(peer)
+    for (let tick = 100; tick < 111; tick++) peer.sends.tick(tick)
+    expect(other.settled).to.equal(true)
+  })
+
+  it('are not looked at by each further message of a rank to itself', () => {
+    const { peers } = open(0)
+    expect(flood(peers.get(0))()).to.be.below(10)
+  })
+})
