@@ -21,7 +21,7 @@ import { MEMORY_LENGTHS } from './over-memory.ts'
 
 /** Turns of the event loop for which a rank waits for a call. */
 const PATIENCE = 30
-/** Milliseconds for a job. */
+/** Milliseconds in which all ranks must end, once they have begun to. */
 const TIME_TO_END = 20_000
 /** `scatterArray` is the same collective as `scatter`, with another result. */
 const NAMES = Object.keys(COLLECTIVES).filter((name) => name !== 'scatterArray')
@@ -209,9 +209,10 @@ export async function runEnding(seed: number): Promise<string | undefined> {
     await end(job, job.endpoints[comm.rank] as Endpoint, how, random).catch(note)
     await Promise.all(calls)
   }
-  const limit = new Countdown(mayBeStuck ? 10 * TICK : TIME_TO_END)
   let isOver = false
   void Promise.all(comms.map(run)).then(() => (isOver = true))
+  while (ending.size < size) await sleep(1)
+  const limit = new Countdown(mayBeStuck ? 10 * TICK : TIME_TO_END)
   while (!isOver && !limit.isOver()) await sleep(1)
   for (const [rank, peer, reason] of job.lost)
     if (reason.startsWith('protocol error')) problems.push(`rank ${rank} lost rank ${peer}: ${reason}`)
