@@ -40,6 +40,17 @@ export function plan(mode: Mode): readonly Work[] {
     // Over tcp on one host they say nothing that ping-pong has not said.
     contestants: mode === 'short' ? ['zmpi', 'mpi4py'] : ['zmpi', 'zmpi zmq', 'mpi4py', 'C'],
   })
+  const queued = (name: string, title: string): Work => ({
+    ...rest,
+    name,
+    title,
+    group: name,
+    work: name,
+    ranks: mode === 'short' ? [] : [2],
+    // Without credit, messages take a way that V8 has not compiled yet.
+    points: points(...scale.queuedMessages).map((point) => ({ ...point, warmup: 2 * firstWarmup })),
+    contestants: ['zmpi', 'mpi4py'],
+  })
   return [
     {
       ...rest,
@@ -139,6 +150,9 @@ export function plan(mode: Mode): readonly Work[] {
       points: points(...scale.windowSizes),
       ...among('zmpi', 'mpi4py'),
     },
+    queued('burst', 'sends of 8 B that start at once, each'),
+    queued('burst-synchronous', 'synchronous sends of 8 B that start at once, each'),
+    queued('backlog', 'ping-pong of 8 B behind messages that nobody has received yet, one way'),
     {
       ...rest,
       name: 'deal-rows',

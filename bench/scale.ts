@@ -21,6 +21,8 @@ export interface Scale {
   /** Of arrays that travel both ways at once: one for each path through shared memory, and those next to a change of path. */
   readonly swapSizes: readonly number[]
   readonly windowSizes: readonly number[]
+  /** How many messages a burst or a backlog has: fewer than the 8,000 for which a receiver has credit, and more. */
+  readonly queuedMessages: readonly number[]
   readonly ranks: readonly number[]
   /** Of reduce, gather, scatter, allgather and alltoall. */
   readonly exchangeRanks: readonly number[]
@@ -46,6 +48,7 @@ export const SCALES: Readonly<Record<Mode, Scale>> = {
     fieldSizes: [64 * KIB, MIB, 8 * MIB, 64 * MIB],
     swapSizes: [8, 4 * KIB, 96 * KIB, 128 * KIB, 256 * KIB, 512 * KIB, MIB, 2 * MIB, 8 * MIB],
     windowSizes: [KIB, 64 * KIB, MIB],
+    queuedMessages: [1000, 10_000, 20_000],
     ranks: [2, 4, 8],
     exchangeRanks: [2, 4, 8],
     startRanks: [2, 4, 8, 32],
@@ -66,6 +69,7 @@ export const SCALES: Readonly<Record<Mode, Scale>> = {
     fieldSizes: [MIB],
     swapSizes: [128 * KIB],
     windowSizes: [64 * KIB],
+    queuedMessages: [],
     ranks: [2, 4],
     exchangeRanks: [],
     startRanks: [4],
@@ -86,6 +90,7 @@ export const SCALES: Readonly<Record<Mode, Scale>> = {
     fieldSizes: [64 * KIB],
     swapSizes: [128 * KIB],
     windowSizes: [KIB],
+    queuedMessages: [10],
     ranks: [2, 3],
     exchangeRanks: [3],
     startRanks: [2],

@@ -17,6 +17,9 @@ const NOTHING = '-'
 const SIZELESS = ['pingpong-records', 'pingpong-events', 'barrier', 'mandelbrot', 'jacobi', 'tasks', 'group-by']
 /** Works whose sizes count something else than bytes. */
 const COUNTED: Readonly<Record<string, string>> = {
+  burst: 'messages',
+  'burst-synchronous': 'messages',
+  backlog: 'messages',
   'first-messages': 'messages',
   'pool-waiting': 'calls',
   'pool-idle': 'calls',

@@ -110,6 +110,38 @@ async function window(task: Task, point: Point): Promise<number[]> {
   return seconds.map((all) => all / WINDOW)
 }
 
+/** Rank 0 starts so many sends at once. Rank 1 receives one after the other. */
+async function burst(task: Task, point: Point, synchronous: boolean): Promise<number[]> {
+  const value = makeArray(8)
+  const send = (): Promise<void> => world.send(value, other, { synchronous })
+  const seconds = await time(task, point, async (rounds) => {
+    for (let i = 0; i < rounds; i++) {
+      if (rank === 0) await Promise.all(Array.from({ length: point.size }, send))
+      else for (let j = 0; j < point.size; j++) await world.receiveInto(value, other)
+      await world.barrier()
+    }
+  })
+  return seconds.map((all) => all / point.size)
+}
+
+/** Ping-pong of 8 B, while so many earlier messages with another tag wait for rank 1. */
+async function behindBacklog(task: Task, point: Point): Promise<number[]> {
+  const value = makeArray(8)
+  const target = new Float64Array(value.length)
+  const backlog = Array.from({ length: rank === 0 ? point.size : 0 }, () => world.send(value, other, { tag: 1 }))
+  const seconds = await time(task, point, async (rounds) => {
+    for (let i = 0; i < rounds; i++) {
+      if (rank === 0) await world.send(value, other, { tag: 2 })
+      await world.receiveInto(target, other, { tag: 2 })
+      if (rank === 1) await world.send(target, other, { tag: 2 })
+    }
+  })
+  for (let i = 0; i < point.size && rank === 1; i++) await world.receiveInto(target, other, { tag: 1 })
+  await Promise.all(backlog)
+  checkEcho('array', 8, target)
+  return seconds.map((roundTrip) => roundTrip / 2)
+}
+
 /** Rank 0 sends some arrays to rank 1, which is so many milliseconds late. Then both compute for 200 ms. */
 async function deal(task: Task, point: Point, arrays: number, lateness: number): Promise<number[]> {
   const value = makeArray(point.size / arrays)
@@ -187,6 +219,12 @@ async function run(task: Task, point: Point): Promise<number[]> {
       return swap(task, point)
     case 'window':
       return window(task, point)
+    case 'burst':
+      return burst(task, point, false)
+    case 'burst-synchronous':
+      return burst(task, point, true)
+    case 'backlog':
+      return behindBacklog(task, point)
     case 'deal-rows':
       return deal(task, point, 256, 0)
     case 'deal-late':

@@ -154,6 +154,37 @@ def window(nbytes, clock):
     return [seconds / WINDOW for seconds in clock.seconds]
 
 
+def burst(count, clock, start_send):
+    value = make_array(8)
+    for batch in clock.batches():
+        for _ in batch:
+            if rank == 0:
+                MPI.Request.Waitall([start_send(value, 1) for _ in range(count)])
+            else:
+                for _ in range(count):
+                    comm.Recv(value, 0)
+            comm.Barrier()
+    return [seconds / count for seconds in clock.seconds]
+
+
+def behind_backlog(count, clock):
+    out = make_array(8)
+    into = make_array(8)
+    backlog = [comm.Isend(out, 1, 1) for _ in range(count if rank == 0 else 0)]
+    for batch in clock.batches():
+        for _ in batch:
+            if rank == 0:
+                comm.Send(out, 1, 2)
+                comm.Recv(into, 1, 2)
+            else:
+                comm.Recv(into, 0, 2)
+                comm.Send(into, 0, 2)
+    for _ in range(count if rank == 1 else 0):
+        comm.Recv(into, 0, 1)
+    MPI.Request.Waitall(backlog)
+    return clock.one_way()
+
+
 def deal(nbytes, clock, arrays, lateness):
     value = make_array(nbytes // arrays)
     for batch in clock.batches():
@@ -253,6 +284,12 @@ def run(work, payload, nbytes, clock):
         return deal(nbytes, clock, 1, 0.05)
     if work == 'window':
         return window(nbytes, clock)
+    if work == 'burst':
+        return burst(nbytes, clock, comm.Isend)
+    if work == 'burst-synchronous':
+        return burst(nbytes, clock, comm.Issend)
+    if work == 'backlog':
+        return behind_backlog(nbytes, clock)
     if work == 'memory':
         return memory()
     if work.startswith('remote-'):
