@@ -90,7 +90,7 @@ export const SCALES: Readonly<Record<Mode, Scale>> = {
     fieldSizes: [64 * KIB],
     swapSizes: [128 * KIB],
     windowSizes: [KIB],
-    queuedMessages: [10],
+    queuedMessages: [16],
     ranks: [2, 3],
     exchangeRanks: [3],
     startRanks: [2],

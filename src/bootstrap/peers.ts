@@ -96,6 +96,8 @@ interface DepartureOptions {
 
 /** Delays the verdict on a lost peer: its last messages may still arrive, and the launcher knows why a connection has ended. */
 export class PendingDepartures {
+  /** Peers that have left, and whose last messages have not arrived in time. */
+  readonly lostFrom: number[] = []
   readonly #options: DepartureOptions
   readonly #gone = new Set<number>()
   readonly #cut = new Set<number>()
@@ -126,6 +128,7 @@ export class PendingDepartures {
       }
       this.#open--
       const lost = how === 'failed' || missing <= 0 ? '' : `; ${missing} of its messages were lost`
+      if (missing > 0) this.lostFrom.push(rank)
       endpoint.departed(rank, { how, detail: `${detail}${lost}` })
     }
     this.#open++

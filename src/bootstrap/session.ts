@@ -9,7 +9,7 @@ import { Endpoint } from '../p2p/endpoint.ts'
 import { describeWaiting, missedWithin, CHANGES, FINALIZED, type CallSite } from '../p2p/operation.ts'
 import { PostedReceive } from '../p2p/receive.ts'
 import type { Limits } from '../p2p/waits.ts'
-import type { AgentMessage, ControlClient, Entry, RankMessage, Unreceived } from '../protocol/control.ts'
+import type { AgentMessage, ControlClient, Entry, FinalAccount, RankMessage, Unreceived } from '../protocol/control.ts'
 import { TIME_TO_FAIL } from '../protocol/control.ts'
 import type { SavingOrder } from '../protocol/saving.ts'
 import type { Receiver, Transport } from '../transport/transport.ts'
@@ -362,8 +362,7 @@ export class RankSession {
       const { untold } = endpoint.disagreement
       if (untold !== undefined) this.#control?.send({ type: 'disagreement', reason: untold })
       this.#options.facts.atLast()
-      const farewell = finalAccountOf(endpoint, (context) => this.#nameOf(context))
-      this.#control?.send({ type: 'ended', ...farewell, missed, unawaited: endpoint.sites.unawaited })
+      this.#control?.send({ type: 'ended', ...this.#accountOf(endpoint), missed, unawaited: endpoint.sites.unawaited })
       this.#detector?.stop()
       this.#endpoint = undefined
       this.#isClosed = true
@@ -398,8 +397,12 @@ export class RankSession {
     if (this.#isClosed || endpoint === undefined) return
     this.#options.facts.atLast()
     if (code === 0) endpoint.handOver()
-    const all = finalAccountOf(endpoint, (context) => this.#nameOf(context))
-    this.#control?.sendNow({ type: 'exiting', code, queued: endpoint.unsent, pid: process.pid, ...all })
+    const unsent = { queued: endpoint.unsent, awaited: endpoint.unsentButAwaited }
+    this.#control?.sendNow({ type: 'exiting', code, pid: process.pid, ...unsent, ...this.#accountOf(endpoint) })
+  }
+
+  #accountOf(endpoint: Endpoint): FinalAccount {
+    return { ...finalAccountOf(endpoint, (context) => this.#nameOf(context)), lostFrom: this.#departures.lostFrom }
   }
 
   #nameOf(context: number): string {

@@ -18,7 +18,15 @@ export interface RankResult extends ProcessEnd {
 export type Farewell = RankMessage & { readonly type: 'ended' | 'exiting' }
 
 /** The farewell of a rank that has never communicated. */
-const NO_MESSAGES: Farewell = { type: 'ended', sent: [], received: [], confirmed: [], unreceived: [], collectives: [] }
+const NO_MESSAGES: Farewell = {
+  type: 'ended',
+  sent: [],
+  received: [],
+  confirmed: [],
+  unreceived: [],
+  collectives: [],
+  lostFrom: [],
+}
 
 export class RankRecord {
   readonly start: RankStart
@@ -202,23 +210,41 @@ export function absences(farewells: readonly (Farewell | undefined)[]): Absence[
   )
 }
 
-/** Compares what was sent with what was taken. `lost`: the sender called process.exit. `late`: the receiver had ended. */
+/** The messages that a rank has thrown away by process.exit. Awaited ones to a rank that has ended are only unreceived. */
+export function unsentOf(
+  farewell: Farewell | undefined,
+  records: readonly Pick<RankRecord, 'farewell' | 'end'>[],
+): number {
+  if (farewell?.type !== 'exiting') return 0
+  const unwanted = (farewell.awaited ?? []).filter(
+    ([rank]) => (records[rank]?.farewell ?? records[rank]?.end) !== undefined,
+  )
+  return unwanted.reduce((left, [, messages]) => left - messages, farewell.queued)
+}
+
+/**
+ * Compares what was sent with what was taken. `lost`: the sender called process.exit, and the receiver has waited for the messages.
+ * `late`: the receiver had ended.
+ */
 export function compareAccounts(
   farewells: readonly (Farewell | undefined)[],
 ): Readonly<Record<'lost' | 'late' | 'miscounted', readonly Loss[]>> {
   const sums = { lost: [] as Loss[], late: [] as Loss[], miscounted: [] as Loss[] }
   const sent = farewells.map((farewell) => new Map(farewell?.sent))
   const received = farewells.map((farewell) => new Map(farewell?.received))
+  const piecesReceived = farewells.map((farewell) => new Map(farewell?.piecesReceived))
   for (const [source, farewell] of farewells.entries()) {
     const pieces = new Map(farewell?.pieces)
     for (const [destination, count] of sent[source] ?? []) {
-      const missing = count - (received[destination]?.get(source) ?? 0)
-      const messages = Math.min(missing, count - (pieces.get(destination) ?? 0))
-      if (farewell === undefined || farewells[destination] === undefined || messages === 0) continue
-      const loss = { source, destination, messages }
-      if (messages < 0 || farewell.confirmed.includes(destination)) sums.miscounted.push(loss)
-      else if (farewell.type === 'exiting') sums.lost.push(loss)
-      else sums.late.push(loss)
+      const receiver = farewells[destination]
+      const packets = count - (received[destination]?.get(source) ?? 0)
+      if (farewell === undefined || receiver === undefined || packets === 0) continue
+      const whole = packets - (pieces.get(destination) ?? 0) + (piecesReceived[destination]?.get(source) ?? 0)
+      const loss = { source, destination, messages: packets < 0 ? packets : Math.max(1, whole) }
+      if (packets < 0 || farewell.confirmed.includes(destination)) sums.miscounted.push(loss)
+      else if (farewell.type === 'exiting' && receiver.lostFrom?.includes(source) !== false) sums.lost.push(loss)
+      // If only pieces are missing, the receiver has their envelope, and lists that as unreceived.
+      else if (whole > 0) sums.late.push(loss)
     }
     for (const [origin, count] of received[source] ?? [])
       if (farewells[origin] !== undefined && sent[origin]?.has(source) !== true)

@@ -11,7 +11,7 @@ import { Keeper } from '../tasks/keeper.ts'
 import { setWaitLimit, within } from '../wait-limits.ts'
 import { mayBeCrash } from './advice.ts'
 import type { Agent, AgentEvents, HostFailure, ProcessEnd, RankStart, RankStreams } from './agent.ts'
-import { RankRecord, exitStatus, settle, type FailureCause, type RankResult } from './ending.ts'
+import { RankRecord, exitStatus, settle, unsentOf, type FailureCause, type RankResult } from './ending.ts'
 import { JobRuns, Looks } from './looks.ts'
 import type { LaunchOptions } from './options.ts'
 import type { BrokenOutput, Output } from './output.ts'
@@ -444,7 +444,7 @@ export class Job {
     record.since = performance.now()
     this.#onStopped(rank, false)
     this.#request.log.info({ ...record.result() }, 'rank ended')
-    const unsent = farewell?.type === 'exiting' ? farewell.queued : 0
+    const unsent = unsentOf(farewell, this.#records)
     // A resumed loop needs all ranks, also those that serve a pool in one of its steps.
     if (record.isExpendable && this.#looks?.needs(rank) !== true) {
       if (!mayBeCrash(end)) return this.#onLost(record, end)

@@ -24,6 +24,9 @@ const LEAST_SLOTS = 1024
 /** A header has 32 bits for credit. */
 const MOST_GROWTH = 2 ** 31
 
+/** A withdrawn message has two packets: its announcement and its withdrawal. */
+export const WITHDRAWN_PACKETS = 2
+
 /** The credit that each rank of a job gives to each other one. */
 export function creditOf(size: number): { windowBytes: number; windowSlots: number } {
   return {
@@ -160,8 +163,9 @@ export class Connection {
   /** The number of packets that carried messages, for the account at the end. */
   messagesSent = 0
   messagesReceived = 0
-  /** Those of them with a piece of a message that had been announced. */
+  /** Those of them that are no message of their own: the pieces of an announced message, and the packets of a withdrawn one. */
   piecesSent = 0
+  piecesReceived = 0
   /** True while earlier sends wait or the peer has left: no message may leave at once. */
   isBlocked = false
   /** True while a send may wait for credit. */
@@ -230,6 +234,13 @@ export class Connection {
     this.messagesSent++
     this.piecesSent++
     this.#send(Kind.data, id, peerId, offset, 0, piece.length, piece)
+  }
+
+  /** Takes back announced message `id`. */
+  withdraw(id: number): void {
+    this.messagesSent++
+    this.piecesSent += WITHDRAWN_PACKETS
+    this.signal(Kind.refuse, id)
   }
 
   /** Sends a packet that carries no message: an answer between two operations. */

@@ -373,8 +373,8 @@ export class Endpoint implements Receiver {
     await this.#board?.concluded()
     await this.disagreement.concluded()
     this.#outstanding.end()
-    for (const { rank, departure, hasTakenAll, messagesSent } of this.peers)
-      if (departure?.how === 'failed' && !hasTakenAll && messagesSent > 0)
+    for (const { rank, departure, hasTakenAll, messagesSent, piecesSent } of this.peers)
+      if (departure?.how === 'failed' && !hasTakenAll && messagesSent > piecesSent)
         throw new MpiError('ERR_RANK_FAILED', `rank ${rank} ${departedText(departure)} and may not have taken all`, {
           peer: rank,
           operation: 'finalize',
@@ -407,28 +407,28 @@ export class Endpoint implements Receiver {
     for (const { sends } of this.peers) for (const send of sends) if (send.settled) yield send
   }
 
-  /** Messages that would be lost if this process ended now: sends under way, and what has not left. */
+  /** Messages that would be lost if this process ended now. */
   get unsent(): number {
-    let count = 0
-    for (const { rank, sends, transport, isOwn } of this.peers) {
-      if (isOwn) continue
-      const queued = transport.queued(rank)
-      // A large message is many packets.
-      const open = [...sends].filter(({ hasLeft }) => !hasLeft || queued > 0).length
-      count += open === 0 ? queued : open
-    }
-    return count
+    return [...this.peers].reduce((count, { sends }) => count + sends.unsent, 0)
   }
 
-  /** Packets with messages that were sent to each peer, of those the ones that only continue a message, and packets from each. */
+  /** Of them, those to the peers for which all sends have resolved. */
+  get unsentButAwaited(): (readonly [peer: number, messages: number])[] {
+    return [...this.peers].flatMap(({ rank, sends }) =>
+      sends.areSettled && sends.unsent > 0 ? [[rank, sends.unsent]] : [],
+    )
+  }
+
+  /** Packets with messages that were sent to each peer and received from it, and of those the ones that are no message of their own. */
   account() {
     const peers = [...this.peers]
-    const count = (field: 'messagesSent' | 'piecesSent' | 'messagesReceived'): (readonly [number, number])[] =>
+    const count = (field: `${'messages' | 'pieces'}${'Sent' | 'Received'}`): (readonly [number, number])[] =>
       peers.filter((peer) => peer[field] > 0).map((peer) => [peer.rank, peer[field]])
     return {
       sent: count('messagesSent'),
       pieces: count('piecesSent'),
       received: count('messagesReceived'),
+      piecesReceived: count('piecesReceived'),
       confirmed: peers.filter(({ hasTakenAll }) => hasTakenAll).map(({ rank }) => rank),
     }
   }

@@ -272,6 +272,20 @@ export class PeerSends {
     return false
   }
 
+  /** Messages that would be lost if this process ended now: sends under way, and what has not left. */
+  get unsent(): number {
+    const { rank, transport, isOwn } = this.#connection
+    if (isOwn) return 0
+    const queued = transport.queued(rank)
+    // A large message is many packets.
+    const open = [...this].filter(({ hasLeft }) => !hasLeft || queued > 0).length
+    return open === 0 ? queued : open
+  }
+
+  get areSettled(): boolean {
+    return [...this].every(({ settled }) => settled)
+  }
+
   /** Sends that are not over, whether or not their promises have resolved. */
   *[Symbol.iterator](): IterableIterator<Outgoing> {
     for (const send of this.#announced.values()) if (!send.isWithdrawn) yield send
@@ -521,8 +535,7 @@ export class PeerSends {
     send.isWithdrawn = true
     this.#small.delete(send)
     this.#open.discard(send)
-    this.#connection.signal(Kind.refuse, send.id)
-    this.#connection.messagesSent--
+    this.#connection.withdraw(send.id)
     send.reject(error)
   }
 

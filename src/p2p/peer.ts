@@ -8,7 +8,7 @@ import { bodyOf, ownedBody, type Body } from '../wire/body.ts'
 import { FLAG_IN_PACKETS, FLAG_LAST, FLAG_PIECE, Header, Kind, isPieceGone, isWanted } from '../wire/header.ts'
 import { ANY_SOURCE, bytesOf } from '../wire/types.ts'
 import { Transfer, halfOf, keep, type Arrival } from './arrival.ts'
-import { Connection, type Connecting } from './connection.ts'
+import { Connection, WITHDRAWN_PACKETS, type Connecting } from './connection.ts'
 import type { Delivery } from './delivery.ts'
 import type { Disagreement } from './disagreement.ts'
 import type { FailedCalls } from './failed-calls.ts'
@@ -150,7 +150,8 @@ export class Peer extends Connection {
       case Kind.refuse:
         if (peerId !== 0) return this.sends.refuse(peerId, header.flags)
         // In place of a piece, or to take back an envelope.
-        this.messagesReceived += header.flags === FLAG_PIECE ? 1 : -1
+        this.messagesReceived++
+        this.piecesReceived += header.flags === FLAG_PIECE ? 1 : WITHDRAWN_PACKETS
         this.#messages.withdrawn(this, id)
         return undefined
       case Kind.credit:
@@ -397,6 +398,7 @@ export class Transfers {
   /** A piece of a payload is here. Returns what is wrong with it, if anything is. */
   data(header: Header, body: Body): string | undefined {
     this.#connection.messagesReceived++
+    this.#connection.piecesReceived++
     if (header.peerId === 0) return this.#unasked(header, body)
     const transfer = this.#transfers.get(header.peerId)
     if (transfer === undefined) return `data for unknown operation ${header.peerId}`

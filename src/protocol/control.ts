@@ -25,8 +25,8 @@ export type RankMessage =
   | { readonly type: 'where'; readonly ranks: readonly number[] }
   /** My script has ended normally and all that I sent was taken. `unawaited`: calls for whose results nobody has waited. */
   | ({ readonly type: 'ended'; readonly unawaited?: readonly string[] } & FinalAccount)
-  /** `process.exit` was called: `queued` messages have not left this process, others may be lost on their way. */
-  | ({ readonly type: 'exiting'; readonly code: number; readonly queued: number; readonly pid?: number } & FinalAccount)
+  /** `process.exit` was called. */
+  | ({ readonly type: 'exiting'; readonly code: number; readonly pid?: number } & Unsent & FinalAccount)
   /** Whether the job goes on should I fail. Then operations that wait for me fail, and nothing else. */
   | { readonly type: 'expendable'; readonly isExpendable: boolean }
   /** Tasks of my pool have waited for the other ranks for seconds, while I only deal them out. */
@@ -125,11 +125,21 @@ export type MessageCounts = readonly (readonly [number, number])[]
 /** Milliseconds in which a rank can clean up after an error, or report it, and then end. winston takes 3 s. */
 export const TIME_TO_FAIL = 5000
 
+interface Unsent {
+  /** Messages that have not left this process. Others may be lost on their way. */
+  readonly queued: number
+  /** Of them, those whose sends the program has awaited. They would have left if their receivers had stayed. */
+  readonly awaited?: MessageCounts
+}
+
 export interface FinalAccount {
   readonly sent: MessageCounts
   readonly received: MessageCounts
-  /** Those sent that only continue a message. */
+  /** Of those sent and those received, the ones that only continue a message, or belong to a withdrawn one. */
   readonly pieces?: MessageCounts
+  readonly piecesReceived?: MessageCounts
+  /** Peers that have left, and for whose last messages it has waited in vain. Undefined: that may be any peer. */
+  readonly lostFrom?: readonly number[]
   /** Peers that have said at the end that they had taken all. */
   readonly confirmed: readonly number[]
   readonly unreceived: readonly Unreceived[]

@@ -75,6 +75,18 @@ for (const transport of ['auto', 'zmq'])
       expect(code).to.equal(70)
     })
 
+    for (const how of ['late', 'long', 'withdrawn'])
+      it(`only warns of a ${how} message to a rank that has exited, also if its sender exits @more`, async () => {
+        // A message is withdrawn if the buffer has no room for it.
+        const buffer = `ZMPI_BUFFER=${how === 'withdrawn' ? '0' : '128M'}`
+        const words = ['-n', '2', '--transport', transport, '-x', buffer, program('exit-unreceived'), how]
+        const { code, stderr } = await zmpirun(words, { timeout: 140_000 })
+        expect(stderr).to.match(
+          /^zmpirun: warning: messages that nobody received:\n  rank 1: 1 message .*\n  next: .*\n$/,
+        )
+        expect(code).to.equal(0)
+      })
+
     it('delivers what was awaited before process.exit, although the receiver computes @more', async () => {
       expect(await run(2, 'exit-awaited')).to.include({ stdout: '[1] true\n', stderr: '', code: 0 })
     })

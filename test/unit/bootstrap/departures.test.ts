@@ -57,6 +57,7 @@ describe('PendingDepartures', () => {
     clearInterval(alive)
     expect(departed).to.deep.equal(['1 exited: exited with code 0'])
     expect(departures.areOpen).to.equal(false)
+    expect(departures.lostFrom).to.deep.equal([])
   })
 
   it('says what was lost when it does not come', async () => {
@@ -66,6 +67,7 @@ describe('PendingDepartures', () => {
     await told
     clearInterval(alive)
     expect(departed).to.deep.equal(['1 exited: exited with code 0; 2 of its messages were lost'])
+    expect(departures.lostFrom).to.deep.equal([1])
   })
 
   it('does not take a message for lost that has waited unread while this rank computed @more', async () => {

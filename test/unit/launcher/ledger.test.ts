@@ -1,5 +1,5 @@
 import { expect } from 'chai'
-import { compareAccounts, settle, type Farewell } from '../../../src/launcher/ending.ts'
+import { compareAccounts, settle, unsentOf, type Farewell } from '../../../src/launcher/ending.ts'
 
 type Counts = [peer: number, messages: number][]
 
@@ -34,6 +34,25 @@ describe('the compareAccounts of all messages', () => {
     expect(compareAccounts(all)).to.deep.equal({ ...NOTHING, lost: loss(2) })
   })
 
+  it('blames process.exit only if the receiver has waited for the messages', () => {
+    const after = (lostFrom: number[]) => [
+      says('exiting', [[1, 5]], []),
+      { ...says('exiting', [], [[0, 3]]), lostFrom },
+    ]
+    expect(compareAccounts(after([0]))).to.deep.equal({ ...NOTHING, lost: loss(2) })
+    expect(compareAccounts(after([]))).to.deep.equal({ ...NOTHING, late: loss(2) })
+  })
+
+  it('counts no message as late of which only pieces are missing', () => {
+    const sender = { ...says('ended', [[1, 60 + 20]], []), pieces: [[1, 20]] as const }
+    const receiver = (messages: number) => ({
+      ...says('exiting', [], [[0, messages + 5]]),
+      piecesReceived: [[0, 5]] as const,
+    })
+    expect(compareAccounts([sender, receiver(60)])).to.deep.equal(NOTHING)
+    expect(compareAccounts([sender, receiver(59)])).to.deep.equal({ ...NOTHING, late: loss(1) })
+  })
+
   it('knows what came when its receiver had ended', () => {
     const all = [says('ended', [[1, 5]], []), says('ended', [], [])]
     expect(compareAccounts(all)).to.deep.equal({ ...NOTHING, late: loss(5) })
@@ -48,6 +67,20 @@ describe('the compareAccounts of all messages', () => {
       ...NOTHING,
       miscounted: loss(-1),
     })
+  })
+})
+
+describe('the messages that process.exit leaves unsent', () => {
+  const sender = { ...says('ended', [], []), type: 'exiting', code: 0, queued: 7, awaited: [[1, 2]] } as const
+  const running = { farewell: undefined, end: undefined }
+
+  it('include awaited ones while their receiver runs', () => {
+    expect(unsentOf(sender, [running, running])).to.equal(7)
+  })
+
+  it('leave out awaited ones if their receiver has ended or died', () => {
+    expect(unsentOf(sender, [running, { ...running, farewell: says('ended', [], []) }])).to.equal(5)
+    expect(unsentOf(sender, [running, { ...running, end: { code: undefined, signal: 'SIGKILL' } }])).to.equal(5)
   })
 })
 

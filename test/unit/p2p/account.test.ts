@@ -17,6 +17,7 @@ describe('account of messages', () => {
       sent: [[PEER, 1]],
       pieces: [],
       received: [],
+      piecesReceived: [],
       confirmed: [PEER],
     })
     // As a collective does that the program has not awaited.
@@ -25,6 +26,7 @@ describe('account of messages', () => {
       sent: [[PEER, 2]],
       pieces: [],
       received: [],
+      piecesReceived: [],
       confirmed: [],
     })
   })
