@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { zmpirun, type RunResult } from '../support/zmpirun.ts'
+import { problemOf } from './careless-calls.ts'
 
 const WAYS = [
   [],
@@ -12,15 +13,18 @@ const WAYS = [
   ['--launcher', 'local', '--host', 'one:2,other:5', '--interface', 'lo'],
 ] as const
 
+/** The seed chooses 3 to 7 ranks, and the way of their messages. */
+const optionsOf = (seed: number): string[] => ['-n', String(3 + (seed % 5)), ...(WAYS[seed % WAYS.length] ?? [])]
+
 /**
  * Returns what went wrong, or undefined.
- * @param options of zmpirun. By default, the seed chooses 3 to 7 ranks, and the way of their messages
+ * @param options of zmpirun
  */
 async function run(
   name: string,
   seed: number,
   isWell: (result: RunResult) => boolean,
-  options = ['-n', String(3 + (seed % 5)), ...(WAYS[seed % WAYS.length] ?? [])],
+  options = optionsOf(seed),
 ): Promise<string | undefined> {
   const cwd = mkdtempSync(join(tmpdir(), 'zmpi-chaos-'))
   const program = fileURLToPath(new URL(name, import.meta.url))
@@ -59,6 +63,19 @@ export function runCareless(seed: number): Promise<string | undefined> {
   const isWell = ({ code, stdout, stderr }: RunResult): boolean =>
     code !== 0 && stdout === '' && REPORTS.some((report) => report.test(stderr))
   return run('careless-program.js', seed, isWell)
+}
+
+function hasEndedWell({ code, stdout, stderr }: RunResult): boolean {
+  const events = stdout.split('\n').map((line) => line.replace(/^\[\d\] /, ''))
+  const isStuck = stderr.includes('zmpirun: deadlock') && events.includes('may be stuck')
+  const hasLost = /called process\.exit/.test(stderr) && events.includes('may lose messages')
+  return problemOf(events) === undefined && (code === 0 || (code === 70 && (isStuck || hasLost)))
+}
+
+export function runExits(seed: number): Promise<string | undefined> {
+  // Without a buffer, a send that is given up withdraws its message.
+  const buffer = seed % 7 === 0 ? ['-x', 'ZMPI_BUFFER=0'] : []
+  return run('ending-program.js', seed, hasEndedWell, [...optionsOf(seed), ...buffer])
 }
 
 function namesThrower({ code, stdout, stderr }: RunResult): boolean {

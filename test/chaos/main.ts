@@ -2,7 +2,7 @@
 import { randomInt } from 'node:crypto'
 import { parseArgs } from 'node:util'
 import { Random } from '../support/random.ts'
-import { runCareless, runSession, runSurvivors, runThrower } from './collective-jobs.ts'
+import { runCareless, runExits, runSession, runSurvivors, runThrower } from './collective-jobs.ts'
 import { runEnding } from './endings.ts'
 import { generate } from './generate.ts'
 import { runInterrupted } from './interruptions.ts'
@@ -23,6 +23,7 @@ const USAGE = `npm run chaos -- [options]
                   survivors: random collective calls, while a rank dies and the others go on
                   careless: collective calls whose arrays overlap, and ranks that disagree on one
                   endings: ranks end at random moments, with calls that are unfinished or have failed
+                  exits: the same with real ranks, also on two hosts
                   session: calls of a session in which a rank throws while the others communicate
                   thrower: a rank throws during random calls, and all ranks clean up
                   suspension: jobs, pools and sessions whose processes are all stopped for 35 s
@@ -99,6 +100,7 @@ const SERIES = {
   survivors: { runJob: runSurvivors, success: 'jobs have ended all their collective calls' },
   careless: { runJob: runCareless, success: 'jobs have named their disagreement, and had no wrong result' },
   endings: { runJob: runEnding, success: 'jobs have kept the protocol until their end' },
+  exits: { runJob: runExits, success: 'jobs have ended without a wrong result or a lost message' },
   session: { runJob: runSession, success: 'sessions have gone on after each error' },
   thrower: { runJob: runThrower, success: 'jobs have reported the error that ended them' },
   suspension: { runJob: runSuspended, success: 'rounds of 20 suspended jobs have ended well' },

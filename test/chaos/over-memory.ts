@@ -23,18 +23,23 @@ export interface Report {
   readonly isStuck: boolean
 }
 
-/** Runs it and judges. Never rejects. */
-export async function runOverMemory(program: Program): Promise<Report> {
-  const random = new Random(program.seed ^ 0x5eed)
-  const lost: string[] = []
-  const open = overMemory({
+/** Random settings of the network. */
+export function chooseMemory(random: Random): NonNullable<Parameters<typeof overMemory>[0]> {
+  return {
     seed: random.word(),
     delay: random.below(5),
     eagerLimit: random.pick([256, 1024, 8192]),
     fragmentBytes: random.pick([1024, 4096, 65_536]),
     direct: random.pick(['yes', 'no', 'refused']),
     followedBytes: random.pick([0, 3000, 65_536]),
-  })
+  }
+}
+
+/** Runs it and judges. Never rejects. */
+export async function runOverMemory(program: Program): Promise<Report> {
+  const random = new Random(program.seed ^ 0x5eed)
+  const lost: string[] = []
+  const open = overMemory(chooseMemory(random))
   const job = await makeJob(program.scripts.length, open, {
     windowBytes: random.pick([2048, 16_384, 1 << 20]),
     // More than a program sends: past them a send waits for its receiver.

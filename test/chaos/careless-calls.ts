@@ -1,0 +1,159 @@
+/**
+ * The calls of a careless program. Its ranks give calls up, disagree on collectives, free communicators, and do not await everything. Any
+ * call may fail. But no call may return a wrong result or lose a message.
+ */
+import { setImmediate as turn, setTimeout as sleep } from 'node:timers/promises'
+import { inspect, isDeepStrictEqual } from 'node:util'
+import { ANY_SOURCE, isMpiError, Op, type Communicator } from '../../src/index.ts'
+import { TICK } from '../../src/p2p/outgoing.ts'
+import type { Random } from '../support/random.ts'
+import { COLLECTIVES, inputOf } from './collectives.ts'
+
+/** The pause for which a rank waits for a call. */
+export const PATIENCE = 30
+/** Elements of a message that no network sends whole. */
+const LONG = 70_000
+/** `scatterArray` is the same collective as `scatter`, with another result. */
+const NAMES = Object.keys(COLLECTIVES).filter((name) => name !== 'scatterArray')
+
+/** One rank's part of a step. */
+type Step = (comm: Communicator, signal: AbortSignal | undefined) => Promise<unknown>
+
+export interface Plan {
+  readonly random: Random
+  readonly size: number
+  /** Of arrays. */
+  readonly lengths: readonly number[]
+  readonly mayDisagree: boolean
+  /** Messages that nobody receives keep their sender from ending if they are synchronous, or use up its credit. */
+  readonly mayBeStuck: boolean
+  /** Waits for about the time of so many packets. */
+  readonly pause: (length: number) => Promise<void>
+  /** Takes the events that `problemOf` judges. */
+  readonly tell: (event: string) => void
+}
+
+export async function turns(count: number): Promise<void> {
+  for (let left = count; left > 0; left--) await turn()
+}
+
+function expectEqual(actual: unknown, expected: unknown, what: string): void {
+  if (!isDeepStrictEqual(actual, expected)) throw new Error(`a wrong result of ${what}`)
+}
+
+function collectiveStep({ random, size, lengths, mayDisagree }: Plan, number: number): Step {
+  const length = random.pick(lengths)
+  const choose = (): { name: string; root: number } => ({ name: random.pick(NAMES), root: random.below(size) })
+  const [usual, odd] = [choose(), choose()]
+  const choices = Array.from({ length: size }, () => (mayDisagree && random.chance(0.25) ? odd : usual))
+  const input = (member: number): Int32Array => inputOf(0, number, member, length)
+  return async (comm) => {
+    const details = { ...(choices[comm.rank] as typeof usual), length, makes: [], colors: [], keys: [] }
+    const { call, result } = COLLECTIVES[details.name] as (typeof COLLECTIVES)[string]
+    const outcome = await call(comm, input(comm.rank), details)
+    expectEqual(
+      outcome,
+      result(
+        choices.map((_, member) => input(member)),
+        comm.rank,
+        details,
+      ),
+      details.name,
+    )
+  }
+}
+
+function limitedStep({ random, size, lengths }: Plan): Step {
+  const [length, isInPlace] = [random.pick([...lengths, LONG]), random.chance(0.5)]
+  return async (comm, signal) => {
+    const ones = new Int32Array(length).fill(1)
+    const sum = await (isInPlace
+      ? comm.allreduceInto(ones, Op.sum, { signal })
+      : comm.allreduce(ones, Op.sum, { signal }))
+    expectEqual(sum ?? ones, new Int32Array(length).fill(size), 'allreduce with a signal')
+  }
+}
+
+/** Each rank sends some messages to one neighbour, and asks for those of the other in one of several ways. */
+function messageStep(plan: Plan, tag: number): Step {
+  const { random, size, mayBeStuck, pause, tell } = plan
+  const lengths = Array.from({ length: 1 + random.below(4) }, () => random.pick([...plan.lengths, LONG]))
+  const [shift, isObject, synchronous] = [random.below(size), random.chance(0.3), mayBeStuck && random.chance(0.5)]
+  const arrayOf = (index: number): Int32Array => new Int32Array(lengths[index] ?? 0).fill(index)
+  const valueOf = (index: number): unknown => (isObject ? { array: arrayOf(index) } : arrayOf(index))
+  return async (comm, signal) => {
+    const sender = (comm.rank + size - shift) % size
+    const source = random.chance(0.2) ? ANY_SOURCE : sender
+    const receive = async (): Promise<unknown> => {
+      if (isObject || random.chance(0.5)) return comm.receive(source, { tag, signal })
+      const target = new Int32Array(Math.max(...lengths))
+      return target.slice(0, (await comm.receiveInto(target, source, { tag, signal })).count)
+    }
+    const receiveAll = async (): Promise<void> => {
+      // The sender may have withdrawn some messages.
+      for (let next = 0; next < lengths.length; next++) {
+        if (random.chance(0.2)) comm.iprobe(source, { tag })
+        const value =
+          (random.chance(0.3) ? comm.tryReceive(source, { tag })?.value : undefined) ??
+          (await receive().catch((error: unknown) => {
+            if (isMpiError(error) && error.code === 'ERR_RANK_EXITED')
+              tell(`missed message ${next} of tag ${tag} from ${sender}`)
+            throw error
+          }))
+        next = lengths.findIndex((_, index) => index >= next && isDeepStrictEqual(value, valueOf(index)))
+        if (next === -1) throw new Error('a wrong message')
+      }
+    }
+    const sends = lengths.map(async (_, index) => {
+      await comm.send(valueOf(index), (comm.rank + shift) % size, { tag, synchronous, signal })
+      tell(`sent message ${index} of tag ${tag} from ${comm.rank}`)
+    })
+    const asked = random.pick([receiveAll, receiveAll, async () => comm.probe(source, { tag, signal }), () => {}])
+    for (const outcome of await Promise.allSettled([...sends, pause(random.below(8)).then<unknown>(asked)]))
+      if (outcome.status === 'rejected' && !isMpiError(outcome.reason)) throw outcome.reason
+  }
+}
+
+function chooseStep(plan: Plan, number: number): Step {
+  const { random } = plan
+  if (random.chance(0.1)) {
+    const step = chooseStep(plan, number)
+    return async (comm, signal) => step(await comm.duplicate(), signal)
+  }
+  if (random.chance(0.4)) return collectiveStep(plan, number)
+  if (random.chance(0.15)) return limitedStep(plan)
+  return random.chance(0.1) ? async (comm) => comm.free() : messageStep(plan, number)
+}
+
+/** Ranks that have the same plan and the same state of `random` get the same steps. */
+export function chooseSteps(plan: Plan): Step[] {
+  return Array.from({ length: 1 + plan.random.below(6) }, (_, number) => chooseStep(plan, number))
+}
+
+/** Any other error than an `MpiError` is a problem. */
+export function noteError({ mayDisagree, tell }: Plan, error: unknown): void {
+  if (!isMpiError(error) || error.code === 'ERR_PROTOCOL' || (error.code === 'ERR_MISMATCH' && !mayDisagree))
+    tell(`problem: ${inspect(error).replaceAll('\n', ' ')}`)
+}
+
+/** Starts all steps of a rank, or only the first ones. Returns their calls, of which some may be unfinished. */
+export async function startSteps(plan: Plan, steps: readonly Step[], comm: Communicator): Promise<Promise<unknown>[]> {
+  const { random, pause } = plan
+  const calls: Promise<unknown>[] = []
+  for (const step of steps.slice(0, random.chance(0.8) ? undefined : random.below(steps.length))) {
+    const limit = random.chance(0.25) ? new AbortController() : undefined
+    void pause(random.below(10)).then(() => limit?.abort())
+    const call = step(comm, limit?.signal).catch((error: unknown) => noteError(plan, error))
+    calls.push(call)
+    // Sends are buffered after a tick of their clock.
+    await Promise.race([call, random.chance(0.05) ? sleep(3 * TICK) : pause(random.pick([0, 3, PATIENCE, PATIENCE]))])
+  }
+  return calls
+}
+
+/** A message is lost if its send has resolved, but its receiver has missed it because the sender had ended. */
+export function problemOf(events: readonly string[]): string | undefined {
+  const isLost = (event: string): boolean =>
+    event.startsWith('missed') && events.includes(event.replace('missed', 'sent'))
+  return events.find((event) => event.startsWith('problem') || isLost(event))
+}
