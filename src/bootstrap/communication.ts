@@ -42,7 +42,7 @@ export function connect(
   entry: Entry | undefined,
   spin: string | undefined,
   receiver: Receiver,
-  addresses: Pick<AddressBook, 'locate' | 'locateNow'>,
+  addresses: Pick<AddressBook, 'locate' | 'locateNow' | 'isUnheardOf'>,
 ): Opening {
   if (entry === undefined || entry.environment.size === 1 || entry.environment.isReplacement === true)
     return { transport: new Mixed(undefined, [], refuseToOpen, receiver), address: Promise.resolve('') }
@@ -56,7 +56,8 @@ export function connect(
   if (choice !== 'zmq') {
     // The user has asked for shared memory, so a warning says where it is not used.
     const say = (text: string): void => log[choice === 'shm' ? 'warn' : 'info']({}, text)
-    const near = share(environment, { job, rank, receiver, spin: spinning, openFar, say })
+    const mayAppear = (peer: number): boolean => addresses.isUnheardOf(peer)
+    const near = share(environment, { job, rank, receiver, spin: spinning, openFar, say, mayAppear })
     if (typeof near !== 'string') {
       if (isSpread) near.open()
       return { transport: near, address, bound: bound() }

@@ -16,6 +16,8 @@ export class AddressBook {
   readonly #listen: (waits: boolean) => boolean
   readonly #inquiries = new Map<number, Inquiry[]>()
   readonly #asked = new Set<number>()
+  readonly #watched = new Set<number>()
+  readonly #addresses = new Map<number, string>()
   readonly #gone = new Map<number, string>()
   #found: ((peer: number, address: string) => void) | undefined = undefined
 
@@ -49,13 +51,25 @@ export class AddressBook {
 
   /** Asks without a turn of the event loop. `waits`: blocks until every peer that was asked for has an address or has left. */
   locateNow(found: (peer: number, address: string) => void, waits: boolean): void {
+    // `isUnheardOf` may have read them.
+    if (waits) for (const [peer, address] of this.#addresses) found(peer, address)
     if (!this.isAsking) return
     this.#found = found
     this.#ask()
     while (this.isAsking && this.#listen(waits));
   }
 
+  /** True until `peer` has an address or has left. Asks without a turn of the event loop, and does not block. */
+  isUnheardOf(peer: number): boolean {
+    // That is no inquiry, for which `locateNow` would wait: a rank that uses shared memory may never have an address.
+    if (!this.#watched.has(peer)) this.#say({ type: 'where', ranks: [peer] })
+    this.#watched.add(peer)
+    while (this.#listen(false));
+    return !this.#addresses.has(peer) && !this.#gone.has(peer)
+  }
+
   found(rank: number, address: string): void {
+    this.#addresses.set(rank, address)
     this.#answer(rank, (inquiry) => inquiry.resolve(address))
     this.#found?.(rank, address)
   }

@@ -91,6 +91,10 @@ for (const transport of ['auto', 'zmq'])
       expect(await run(2, 'exit-awaited')).to.include({ stdout: '[1] true\n', stderr: '', code: 0 })
     })
 
+    it('delivers long messages before process.exit to a rank that takes 9 s until its first operation @more', async () => {
+      expect(await run(2, 'exit-awaited', 'slow')).to.include({ stdout: '[1] true\n', stderr: '', code: 0 })
+    })
+
     for (const how of ['plain', 'limited'])
       it(`delivers a first message (${how}) before process.exit to a rank that has not communicated yet @more`, async () => {
         expect(await run(2, 'exit-awaited', 'first', how)).to.include({ stdout: '[1] true\n', stderr: '', code: 0 })

@@ -253,11 +253,13 @@ export class LocalPeer implements FastPath {
     }
   }
 
-  /** True while its process lives and could still take the backlog. If it is not present yet, returns `mayAppear`. */
-  isAlive(mayAppear: boolean): boolean {
+  /** True while its process lives and could still take the backlog. If it is not present yet, asks `mayAppear`. */
+  isAlive(mayAppear: (rank: number) => boolean): boolean {
     if (this.closed || this.left) return false
     const { states } = this.#segment
-    if (states.presence(this.index) === Presence.absent) return mayAppear
+    const isAbsent = (): boolean => states.presence(this.index) === Presence.absent
+    // It may have come while the question was asked.
+    if (isAbsent()) return mayAppear(this.rank) || !isAbsent()
     try {
       process.kill(states.facts(this.index).pid, 0)
       return true

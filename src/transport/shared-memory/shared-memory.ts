@@ -8,7 +8,6 @@
 import * as fs from 'node:fs'
 import { availableParallelism } from 'node:os'
 import type { VectorMemory } from '../../vector-memory.ts'
-import { Countdown } from '../../wait-limits.ts'
 import type { Header } from '../../wire/header.ts'
 import { loadNative, type Native } from '../native.ts'
 import type { FastPath, PacketLimits, Transport } from '../transport.ts'
@@ -39,9 +38,8 @@ const OVERSUBSCRIBED_POLLS = 60
 const OVERSUBSCRIBED_TURNS = 16
 /** Milliseconds in which one rank wakes another on a busy machine. In a collective, each rank may wake every other one. */
 const WAKING_TIME = 0.05
-/** For a process that waits to exit: milliseconds between two polls, and until it gives up a rank that has never been present. */
+/** Milliseconds between two polls of a process that waits to exit. */
 const FLUSH_PAUSE = 1
-const FLUSH_ABSENT = 5000
 
 export interface SharedMemoryOptions extends LocalPeersOptions {
   readonly rank: number
@@ -51,6 +49,8 @@ export interface SharedMemoryOptions extends LocalPeersOptions {
   readonly spin?: number
   /** The number of cores that the ranks of this host have together. @default as found out from the system */
   readonly cores?: number
+  /** Whether a rank that is not present may still come. A process that exits asks that, without a turn of the event loop. */
+  readonly mayAppear?: (peer: number) => boolean
 }
 
 export class SharedMemory implements Transport {
@@ -173,12 +173,10 @@ export class SharedMemory implements Transport {
 
   flush(isRead: (peer: number) => boolean): void {
     const word = new Int32Array(new SharedArrayBuffer(4))
-    const waits = (neighbour: LocalPeer | undefined, mayAppear: boolean): boolean =>
+    const { mayAppear = () => false } = this.#options
+    const waits = (neighbour: LocalPeer | undefined): boolean =>
       neighbour !== undefined && (neighbour.queued > 0 || isRead(neighbour.rank)) && neighbour.isAlive(mayAppear)
-    // A rank that has not appeared may have ended without a message.
-    const limit = new Countdown(FLUSH_ABSENT)
-    const isOver = (): boolean => !this.#peers.members.some((neighbour) => waits(neighbour, !limit.isOver()))
-    while (!isOver()) if (!this.#poll(1)) Atomics.wait(word, 0, 0, FLUSH_PAUSE)
+    while (this.#peers.members.some(waits)) if (!this.#poll(1)) Atomics.wait(word, 0, 0, FLUSH_PAUSE)
   }
 
   drop(peer: number): void {

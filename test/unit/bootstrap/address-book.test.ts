@@ -70,6 +70,24 @@ describe('AddressBook', () => {
     expect(found).to.deep.equal(['2 ipc://two', '3 ipc://three'])
   })
 
+  it('tells a process that exits whether a rank may still be starting, and asks only once', () => {
+    expect([1, 2, 1].map((rank) => book.isUnheardOf(rank))).to.deep.equal([true, true, true])
+    expect(said).to.have.length(2)
+    // Nobody must wait for the addresses of these ranks.
+    expect(book.isAsking).to.equal(false)
+    answers = [() => book.found(2, 'ipc://two'), () => book.gone(1, 'ended')]
+    expect([1, 2].map((rank) => book.isUnheardOf(rank))).to.deep.equal([false, false])
+  })
+
+  it('passes on the addresses that it has read meanwhile', () => {
+    const found: string[] = []
+    void book.locate(3)
+    answers = [() => book.found(3, 'ipc://three')]
+    book.isUnheardOf(1)
+    book.locateNow((rank, address) => found.push(`${rank} ${address}`), true)
+    expect(found).to.deep.equal(['3 ipc://three'])
+  })
+
   it('blocks no longer than the launcher lives', () => {
     void book.locate(1)
     book.locateNow(() => expect.fail('found'), true)

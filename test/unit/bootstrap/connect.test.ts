@@ -30,7 +30,7 @@ function open(environment: Partial<RankEnvironment>, spin?: string): ReturnType<
     { environment: entered, network: entered.localSize < entered.size ? NETWORK : undefined },
     spin,
     RECEIVER,
-    { locate: () => Promise.reject(new Error('nobody')), locateNow: () => {} },
+    { locate: () => Promise.reject(new Error('nobody')), locateNow: () => {}, isUnheardOf: () => false },
   )
 }
 
