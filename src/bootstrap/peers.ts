@@ -94,7 +94,7 @@ export class AddressBook {
   }
 }
 
-/** Milliseconds for which lost packets may still arrive, and between two looks for them. */
+/** Milliseconds after the latest packet for which further ones may arrive, and between two looks for them. */
 const PATIENCE = 1000
 const PAUSE = 10
 /** Milliseconds after which a rank asks why a connection has ended. Mostly it has heard by then. */
@@ -131,11 +131,18 @@ export class PendingDepartures {
     if (this.#cut.delete(rank)) this.#open--
     const endpoint = this.#options.endpoint()
     if (endpoint === undefined) return
-    const limit = new Countdown(PATIENCE)
+    const peer = endpoint.peers.get(rank)
+    let received = peer.messagesReceived
+    let limit = new Countdown(PATIENCE)
     const conclude = (): void => {
       // This rank may have ended communication meanwhile.
       if (this.#options.endpoint() === undefined) return void this.#open--
-      const missing = (sent ?? 0) - endpoint.peers.get(rank).messagesReceived
+      // Unless an operation waits, nothing else reads. One look takes only some packets.
+      for (endpoint.look(); peer.messagesReceived > received; endpoint.look()) {
+        received = peer.messagesReceived
+        limit = new Countdown(PATIENCE)
+      }
+      const missing = (sent ?? 0) - received
       if (how !== 'failed' && missing > 0 && !limit.isOver()) {
         setTimeout(conclude, PAUSE).unref()
         return

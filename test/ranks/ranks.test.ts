@@ -95,6 +95,14 @@ for (const transport of ['auto', 'zmq'])
       expect(await run(2, 'exit-awaited', 'slow')).to.include({ stdout: '[1] true\n', stderr: '', code: 0 })
     })
 
+    for (const [how, count] of [
+      ['waits for a timer', '3000'],
+      ['computes', '40000'],
+    ] as const)
+      it(`delivers ${count} messages before process.exit, although the receiver ${how} @more`, async () => {
+        expect(await run(2, 'exit-after-many', how, count)).to.include({ stdout: '[1] all\n', stderr: '', code: 0 })
+      })
+
     for (const how of ['plain', 'limited'])
       it(`delivers a first message (${how}) before process.exit to a rank that has not communicated yet @more`, async () => {
         expect(await run(2, 'exit-awaited', 'first', how)).to.include({ stdout: '[1] true\n', stderr: '', code: 0 })

@@ -293,6 +293,8 @@ export class ZeromqTransport implements Transport {
   readonly #connections: (PeerConnection | undefined)[]
   /** Peers from which nothing more may come: lost or dropped. */
   readonly #gone: boolean[]
+  /** Peers from which a message has come since `#unreachable` last looked. */
+  readonly #hasSent: boolean[]
   /** Connections on which pieces had to wait for acknowledgements. */
   readonly #paced = new Set<PeerConnection>()
   #isListening = false
@@ -318,6 +320,7 @@ export class ZeromqTransport implements Transport {
     this.#received = new Int32Array(size)
     this.#acknowledged = new Int32Array(size)
     this.#gone = Array.from({ length: size }, () => false)
+    this.#hasSent = Array.from({ length: size }, () => false)
     for (let rank = 0; rank < size; rank++) if (rank !== settings.rank) this.#ranks.set(nameOf(job, rank), rank)
     prepareSockets(size)
     this.#inbox = new ReceivingSocket(ZEROMQ_LIMITS.fragmentBytes + 1024, settings.keys, settings.lease)
@@ -478,6 +481,7 @@ export class ZeromqTransport implements Transport {
     }
     if (this.#gone[peer] === true) return
     if (isEnd) return this.#lose(peer, 'connection closed')
+    this.#hasSent[peer] = true
     if (second !== undefined) this.#bodyArrived(peer, second.byteLength)
     else if (isBare(first)) return this.#connections[peer]?.acknowledged(first)
     const wrong =
@@ -507,11 +511,16 @@ export class ZeromqTransport implements Transport {
     this.#receiver.packet(header, body)
   }
 
-  /** The peer takes no more packets. Those that it has sent before may still arrive, with the report of its end. */
+  /**
+   * The peer takes no more packets. Those that it has sent before may still arrive, with the report of its end. They may be thousands, so
+   * this waits until none has come for a while.
+   */
   #unreachable(peer: number, reason: string): void {
+    this.#hasSent[peer] = false
     setTimeout(() => {
       this.poll()
-      this.#lose(peer, reason)
+      if (this.#hasSent[peer] === true) this.#unreachable(peer, reason)
+      else this.#lose(peer, reason)
     }, LAST_WORDS).unref()
   }
 

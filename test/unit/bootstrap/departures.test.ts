@@ -7,6 +7,8 @@ describe('PendingDepartures', () => {
   let said: RankMessage[]
   let departed: string[]
   let received: number
+  /** Messages that have arrived. Each look reads one. */
+  let unread: number
   let isClosed: boolean
   let departures: PendingDepartures
   let onEvent: () => void
@@ -14,11 +16,22 @@ describe('PendingDepartures', () => {
   beforeEach(() => {
     said = []
     departed = []
-    received = 0
+    received = unread = 0
     isClosed = false
     onEvent = () => {}
     const endpoint = {
-      peers: { get: () => ({ messagesReceived: received }) },
+      peers: {
+        get: () => ({
+          get messagesReceived() {
+            return received
+          },
+        }),
+      },
+      look: () => {
+        if (unread === 0) return
+        unread--
+        received++
+      },
       departed: (rank: number, { how, detail }: { how: string; detail: string }) => {
         departed.push(`${rank} ${how}: ${detail}`)
         onEvent()
@@ -59,6 +72,16 @@ describe('PendingDepartures', () => {
     expect(departures.areOpen).to.equal(false)
     expect(departures.lostFrom).to.deep.equal([])
   })
+
+  for (const [how, sent] of [
+    ['exited', 5000],
+    ['failed', undefined],
+  ] as const)
+    it(`reads all that has arrived from a rank that has ${how}, although no operation waits`, () => {
+      unread = 5000
+      departures.farewell({ type: 'gone', rank: 1, how, detail: 'so', sent })
+      expect([received, departed]).to.deep.equal([5000, [`1 ${how}: so`]])
+    })
 
   it('says what was lost when it does not come', async () => {
     const told = event()
