@@ -44,6 +44,8 @@ export class RankRecord {
   hasSpoken = false
   /** The job goes on if this rank fails. */
   isExpendable = false
+  /** It runs the tasks of rank 0. If that rank calls process.exit, nobody needs the messages between them. */
+  servesPool = false
   /** Resolves when its output has been read. */
   output: Promise<unknown> = Promise.resolve()
   markGone: () => void = () => {}
@@ -213,9 +215,9 @@ export function absences(farewells: readonly (Farewell | undefined)[]): Absence[
 /** The messages that a rank has thrown away by process.exit. Awaited ones to a rank that has ended are only unreceived. */
 export function unsentOf(
   farewell: Farewell | undefined,
-  records: readonly Pick<RankRecord, 'farewell' | 'end'>[],
+  records: readonly Pick<RankRecord, 'farewell' | 'end' | 'servesPool'>[],
 ): number {
-  if (farewell?.type !== 'exiting') return 0
+  if (farewell?.type !== 'exiting' || records.some(({ servesPool }) => servesPool)) return 0
   const unwanted = (farewell.awaited ?? []).filter(
     ([rank]) => (records[rank]?.farewell ?? records[rank]?.end) !== undefined,
   )
@@ -269,10 +271,11 @@ interface LeftMessages extends Omit<Unreceived, 'tag'> {
 
 /** Whether a job whose ranks have all ended well has failed all the same, and what is left over. */
 export function settle(
-  ranks: readonly Pick<RankRecord, 'lastWord' | 'isExpendable'>[],
+  ranks: readonly Pick<RankRecord, 'lastWord' | 'isExpendable' | 'servesPool'>[],
   isStrict: boolean,
 ): { readonly failure: FailureCause | undefined; readonly leftovers: Leftovers } {
-  const farewells = ranks.map(({ lastWord }) => lastWord)
+  const hasExited = ranks[0]?.lastWord?.type === 'exiting'
+  const farewells = ranks.map(({ lastWord, servesPool }) => (servesPool && hasExited ? undefined : lastWord))
   const { lost, late, miscounted } = compareAccounts(farewells)
   const messages = [
     ...farewells.flatMap((farewell, rank) => (farewell?.unreceived ?? []).map((message) => ({ ...message, rank }))),

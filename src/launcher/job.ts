@@ -340,6 +340,7 @@ export class Job {
       }
       case 'expendable':
         record.isExpendable = message.isExpendable
+        record.servesPool = message.servesPool === true
         return
       case 'backlog': {
         const advice = this.#request.onBacklog?.()

@@ -28,7 +28,7 @@ export type RankMessage =
   /** `process.exit` was called. */
   | ({ readonly type: 'exiting'; readonly code: number; readonly pid?: number } & Unsent & FinalAccount)
   /** Whether the job goes on should I fail. Then operations that wait for me fail, and nothing else. */
-  | { readonly type: 'expendable'; readonly isExpendable: boolean }
+  | { readonly type: 'expendable'; readonly isExpendable: boolean; readonly servesPool?: boolean }
   /** Tasks of my pool have waited for the other ranks for seconds, while I only deal them out. */
   | { readonly type: 'backlog' }
   /** End the whole job with this exit code. */

@@ -79,7 +79,7 @@ export async function pool(
   })
   preloadMessagePack()
   if (ranks.rank !== 0) {
-    allowFailure()
+    session.say({ type: 'expendable', isExpendable: true, servesPool: true }, false)
     refusal = `a task cannot start a pool: its rank serves the pool of ${names}; call the function itself, which runs here`
     if (typeof second !== 'function') {
       await serve(ranks, tasks)

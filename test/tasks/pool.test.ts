@@ -20,6 +20,10 @@ describe('a pool', function () {
       expect(job.code).to.equal(0)
     })
 
+  it('ends well by process.exit while large calls are under way @more', async () => {
+    expect(await zmpirun(['-n', '3', '--strict', program('exits-early.ts')])).to.include({ code: 0, stderr: '' })
+  })
+
   for (const size of [1, 3])
     it(`tells a task that calls its remote function so, on ${size} @more`, async () => {
       const { code, stderr } = await zmpirun(['-n', String(size), program('calls-itself.ts')])

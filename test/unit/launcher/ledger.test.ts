@@ -72,7 +72,7 @@ describe('the compareAccounts of all messages', () => {
 
 describe('the messages that process.exit leaves unsent', () => {
   const sender = { ...says('ended', [], []), type: 'exiting', code: 0, queued: 7, awaited: [[1, 2]] } as const
-  const running = { farewell: undefined, end: undefined }
+  const running = { farewell: undefined, end: undefined, servesPool: false }
 
   it('include awaited ones while their receiver runs', () => {
     expect(unsentOf(sender, [running, running])).to.equal(7)
@@ -84,11 +84,26 @@ describe('the messages that process.exit leaves unsent', () => {
   })
 })
 
+describe('messages to a rank that serves a pool', () => {
+  it('are not needed once rank 0 has called process.exit', () => {
+    const failureOf = (servesPool: boolean) => {
+      const dealer = { lastWord: says('exiting', [[1, 2]], []), isExpendable: false, servesPool: false }
+      const lastWord = { ...says('ended', [], [[0, 1]]), lostFrom: [0] }
+      return settle([dealer, { lastWord, isExpendable: true, servesPool }], true).failure?.kind
+    }
+    expect([true, false].map(failureOf)).to.deep.equal([undefined, 'lost'])
+  })
+})
+
 describe('messages from a rank that may fail', () => {
   const unreceived = [{ source: 1, tag: 3, communicator: 'world', messages: 1 }]
   const leftoversOf = (receiver: Farewell['type'], expendable: number[]) => {
     const farewells = [{ ...says(receiver, [], [[1, 1]]), unreceived }, says('ended', [[0, 2]], [])]
-    const ranks = farewells.map((lastWord, rank) => ({ lastWord, isExpendable: expendable.includes(rank) }))
+    const ranks = farewells.map((lastWord, rank) => ({
+      lastWord,
+      isExpendable: expendable.includes(rank),
+      servesPool: false,
+    }))
     return settle(ranks, false).leftovers.messages.length
   }
 
