@@ -353,13 +353,14 @@ function misfits(states: States): string[] {
   const waits = [...states].flatMap(([rank, state]) =>
     state.operations.map((operation) => ({ rank, state, operation })),
   )
-  return [
+  const causes = [
     ...exitCodeSet(states),
     ...differentCalls(waits),
     ...waits.flatMap((wait) => nearlyMatched(wait) ?? []),
     ...waits.flatMap((wait) => notReceived(wait) ?? []),
-    ...new Set(waits.flatMap((wait) => notCalled(wait, states) ?? [])),
+    ...waits.flatMap((wait) => notCalled(wait, states) ?? []),
   ]
+  return [...new Set(causes)]
 }
 
 /** A program that has caught its error and only sets its exit code does not end while one of its operations waits. */

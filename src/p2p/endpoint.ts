@@ -529,6 +529,7 @@ export class Endpoint implements Receiver {
    * signal of the call ends it anyway. That copies only what fits into the buffer.
    */
   #stopReading(send: Outgoing, isGivenUp: boolean): Promise<void> | undefined {
+    send.isOfFailedCall = send.signature !== 0
     if (!readsCaller(send) || !send.isIntact) return undefined
     if (send.isMoving || isGivenUp) return send.promise
     this.#open.detach(send)

@@ -62,6 +62,8 @@ export class Outgoing {
   isWithdrawn = false
   /** True if the process may end before the message is received. */
   isResting = false
+  /** True once its collective has failed. It goes on, but the program cannot await it, and may exit. */
+  isOfFailedCall = false
   settled = false
   readonly promise: Promise<void>
   #resolve!: () => void

@@ -278,12 +278,12 @@ export class PeerSends {
     if (isOwn) return 0
     const queued = transport.queued(rank)
     // A large message is many packets.
-    const open = [...this].filter(({ hasLeft }) => !hasLeft || queued > 0).length
+    const open = [...this].filter(({ hasLeft, isOfFailedCall }) => !isOfFailedCall && (!hasLeft || queued > 0)).length
     return open === 0 ? queued : open
   }
 
   get areSettled(): boolean {
-    return [...this].every(({ settled }) => settled)
+    return [...this].every(({ settled, isOfFailedCall }) => settled || isOfFailedCall)
   }
 
   /** Sends that are not over, whether or not their promises have resolved. */

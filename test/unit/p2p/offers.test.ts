@@ -162,6 +162,20 @@ describe('a process that exits', () => {
     await sent
   })
 
+  it('need not send the rest of a collective that has failed', async () => {
+    const job = await makeJob(3, overMemory({}))
+    const [comm, endpoint] = [job.ranks[0] as Communicator, job.endpoints[0] as Endpoint]
+    const failure = comm.alltoall(job.ranks.map(() => new Uint8Array(1 << 20))).catch((error: unknown) => error)
+    try {
+      expect(endpoint.unsent).to.equal(2)
+      endpoint.departed(2, { how: 'failed', detail: '' })
+      expect(await failure).to.include({ code: 'ERR_RANK_FAILED' })
+      expect(endpoint.unsent).to.equal(0)
+    } finally {
+      await job.abandon()
+    }
+  })
+
   it('has nothing left to send of what it has sent to itself', async () => {
     const job = await makeJob(2, overMemory({}))
     const [comm, endpoint] = [job.ranks[0] as Communicator, job.endpoints[0] as Endpoint]

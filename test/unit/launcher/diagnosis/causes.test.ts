@@ -59,6 +59,11 @@ describe('likelyCauses', () => {
     expect(likelyCauses(all, [])[0]).to.include('rank 0 has nothing left to do, but rank 1 does not receive')
   })
 
+  it('names a cause once, however many operations have it', () => {
+    const all = states(state([sendTo(1, false), sendTo(1, false)], { phase: 'ending' }), [receiveFrom(0)])
+    expect(likelyCauses(all, [])).to.have.length(1)
+  })
+
   it('tells that a rank which waits in finalize() may hide an error', () => {
     const all = states(state([sendTo(1, false)], { phase: 'ending', isFinalizing: true }), [receiveFrom(0)])
     expect(likelyCauses(all, [])[0]).to.match(/^rank 0 waits in finalize\(\), but rank 1 .* may hide an error$/)
