@@ -1,6 +1,6 @@
 import { expect } from 'chai'
 import { Random } from '../support/random.ts'
-import { runCareless, runSession, runSurvivors, runThrower } from './collective-jobs.ts'
+import { runCareless, runExits, runSession, runSurvivors, runThrower } from './collective-jobs.ts'
 import { runEnding } from './endings.ts'
 import { generate } from './generate.ts'
 import { MEMORY_LENGTHS, runOverMemory } from './over-memory.ts'
@@ -76,6 +76,11 @@ describe('ranks that end at random moments keep the protocol @more', function ()
     for (let seed = 1; seed <= 200; seed++)
       expect(await runEnding(seed), `npm run chaos -- --over endings --seed ${seed}`).to.equal(undefined)
   })
+
+  for (let seed = 1; seed <= 8; seed++)
+    it(`as real processes, with the calls of seed ${seed}`, async () => {
+      expect(await runExits(seed), `npm run chaos -- --over exits --seed ${seed}`).to.equal(undefined)
+    })
 })
 
 describe('a session goes on after errors at random moments @more', function () {
