@@ -41,6 +41,8 @@ interface DetectorOptions {
   /** True while there is something to come that the endpoint does not know of. */
   readonly isInDoubt: () => boolean
   readonly isEnding: () => boolean
+  /** The program has called `process.exit(0)`, so the event loop does not turn any more. */
+  readonly isExiting: () => boolean
   /** Lets the process live or end with nothing but its own work. */
   readonly pause: (isPaused: boolean) => void
   readonly unreceived: () => Unreceived[]
@@ -69,11 +71,12 @@ export class BlockedDetector {
 
   /** Answers the launcher. With `exact` the event loop itself is asked whether anything else lives. */
   async answer({ survey, exact }: AgentMessage & { type: 'report' }): Promise<void> {
-    const { endpoint, isEnding, pause, say } = this.#options
+    const { endpoint, isEnding, isExiting, pause, say } = this.#options
     // Packets that are in shared memory already count as received.
     endpoint.look()
     const { progress } = endpoint
-    let blocked = this.#hasClaimed && progress === this.#progress && !this.#isProbing && this.#seemsBlocked()
+    let blocked =
+      this.#hasClaimed && progress === this.#progress && !this.#isProbing && !isExiting() && this.#seemsBlocked()
     if (blocked && exact) {
       this.#isProbing = true
       blocked = (await isNothingElseAlive(pause)) && (await isQuiet())
@@ -88,7 +91,7 @@ export class BlockedDetector {
     // A script with nothing left to do goes on until what it sent is received.
     const ends = isEnding() || (endpoint.isBusy && !isWaiting && resources.length === 0)
     const state: RankState = {
-      phase: ends ? 'ending' : isWaiting ? 'waiting' : 'elsewhere',
+      phase: isExiting() ? 'exiting' : ends ? 'ending' : isWaiting ? 'waiting' : 'elsewhere',
       isFinalizing: isEnding(),
       exitCode: Number(process.exitCode ?? 0),
       blocked,

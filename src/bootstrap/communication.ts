@@ -42,7 +42,7 @@ export function connect(
   entry: Entry | undefined,
   spin: string | undefined,
   receiver: Receiver,
-  addresses: Pick<AddressBook, 'locate' | 'locateNow' | 'isUnheardOf'>,
+  addresses: Pick<AddressBook, 'locate' | 'locateNow' | 'isUnheardOf' | 'hasLeft'>,
 ): Opening {
   if (entry === undefined || entry.environment.size === 1 || entry.environment.isReplacement === true)
     return { transport: new Mixed(undefined, [], refuseToOpen, receiver), address: Promise.resolve('') }
@@ -90,7 +90,7 @@ function zeromq(
   { rank, size, job, directory, transport: choice, localSize }: RankEnvironment,
   network: Network | undefined,
   receiver: Receiver,
-  addresses: Pick<AddressBook, 'locate' | 'locateNow'>,
+  addresses: Pick<AddressBook, 'locate' | 'locateNow' | 'hasLeft'>,
   spin: number | undefined,
   say: (text: string) => void,
 ): { openFar: OpenFar; address: Promise<string>; bound: () => string | undefined } {
@@ -111,6 +111,7 @@ function zeromq(
         new ZeromqTransport({
           ...{ rank, size, job, bind, keys, lease, receiver: to, locate },
           locateNow: (found, waits) => addresses.locateNow(found, waits),
+          hasLeft: (peer) => addresses.hasLeft(peer),
         })
       let transport: Carrier | Lines
       if (choice !== 'zmq' && bind.startsWith('tcp:')) {

@@ -68,6 +68,10 @@ export class AddressBook {
     return !this.#addresses.has(peer) && !this.#gone.has(peer)
   }
 
+  hasLeft(peer: number): boolean {
+    return this.#gone.has(peer)
+  }
+
   found(rank: number, address: string): void {
     this.#addresses.set(rank, address)
     this.#answer(rank, (inquiry) => inquiry.resolve(address))

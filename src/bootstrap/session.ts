@@ -73,6 +73,8 @@ export class RankSession {
   #deadlock: MpiError | undefined = undefined
   #onDeadlock: (error: MpiError) => void = () => {}
   #isClosed = false
+  /** `process.exit(0)` waits for the receivers of this rank's messages. */
+  #isExiting = false
 
   constructor(options: SessionOptions) {
     this.#options = options
@@ -83,11 +85,7 @@ export class RankSession {
     this.#addresses = new AddressBook(
       (message) => this.#control?.send(message),
       () => this.#hold(),
-      (waits) => {
-        const message = this.#control?.receive(waits)
-        if (message !== undefined) this.#hear(message)
-        return message !== undefined
-      },
+      (waits) => this.#hearNow(waits),
     )
     this.#departures = new PendingDepartures({
       endpoint: () => this.#endpoint,
@@ -270,6 +268,16 @@ export class RankSession {
     })
   }
 
+  /** Handles the launcher's next message without a turn of the event loop. Returns false if there is none. */
+  #hearNow(waits: boolean): boolean {
+    const message = this.#control?.receive(waits)
+    if (message === undefined) return false
+    // After `process.exit`, no operation fails and no state is saved.
+    if (!this.#isExiting || ['at', 'report', 'stop'].includes(message.type)) this.#hear(message)
+    else if (message.type === 'gone') this.#addresses.gone(message.rank, message.how)
+    return true
+  }
+
   #hear(message: AgentMessage): void {
     switch (message.type) {
       case 'network':
@@ -319,6 +327,7 @@ export class RankSession {
         this.#addresses.isAsking ||
         this.#requests.size > this.#changes,
       isEnding: () => this.#finished !== undefined,
+      isExiting: () => this.#isExiting,
       pause: (isPaused) => {
         if (this.#isClosed) return
         endpoint.pause(isPaused)
@@ -396,7 +405,8 @@ export class RankSession {
     const endpoint = this.#endpoint
     if (this.#isClosed || endpoint === undefined) return
     this.#options.facts.atLast()
-    if (code === 0) endpoint.handOver()
+    this.#isExiting = code === 0
+    if (this.#isExiting) endpoint.handOver(() => this.#hearNow(false))
     const unsent = { queued: endpoint.unsent, awaited: endpoint.unsentButAwaited }
     this.#control?.sendNow({ type: 'exiting', code, pid: process.pid, ...unsent, ...this.#accountOf(endpoint) })
   }

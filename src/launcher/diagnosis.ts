@@ -577,6 +577,7 @@ const WORDS: readonly (readonly [pattern: RegExp, word: string])[] = [
 
 export function stateText({ phase, operations, more, resources }: RankState): Pick<RankActivity, 'what' | 'site'> {
   const [first] = operations
+  if (phase === 'exiting') return { what: 'exits, waits to deliver its messages', site: undefined }
   if (phase !== 'elsewhere' && first !== undefined) {
     const rest = operations.length + more - 1
     const also = rest > 0 ? ` and ${counted(rest, 'more operation')}` : ''

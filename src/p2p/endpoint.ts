@@ -27,6 +27,9 @@ import { Departures, Peers, type Peer } from './peer.ts'
 import type { PostedReceive } from './receive.ts'
 import { MemoryInUse, OperationsByCall, Outstanding, PollBeforePost, Supervision, type Limits } from './waits.ts'
 
+/** Milliseconds between two polls of a process that waits to exit. */
+const EXIT_PAUSE = 1
+
 export type WaitingOperation = PostedReceive | Outgoing
 
 const readsCaller = ({ settled, hasLeft, copy }: Outgoing): boolean => !settled && !hasLeft && copy === undefined
@@ -328,11 +331,20 @@ export class Endpoint implements Receiver {
     return [...this.peers].filter(({ sends }) => sends.bufferAll()).length > 0
   }
 
-  /** The process exits without waiting for its event loop. Blocks until the receivers' processes have taken what was sent. */
-  handOver(): void {
+  /**
+   * The process exits without waiting for its event loop. Blocks until the receivers' processes have taken what was sent.
+   *
+   * @param meanwhile called again and again during the wait
+   */
+  handOver(meanwhile?: () => void): void {
     this.look()
     for (const { sends, isOwn } of this.peers) if (!isOwn) sends.handOver()
-    this.#transport.flush?.((rank) => this.peers.get(rank).sends.areRead)
+    const isRead = (rank: number): boolean => this.peers.get(rank).sends.areRead
+    const word = new Int32Array(new SharedArrayBuffer(4))
+    while (this.#transport.flush?.(isRead) === true) {
+      Atomics.wait(word, 0, 0, EXIT_PAUSE)
+      meanwhile?.()
+    }
   }
 
   look(): void {

@@ -273,8 +273,11 @@ export function encodeLine(
 
 /** The state of a rank, from which the launcher detects deadlocks. All ranks are world ranks, except in texts. */
 export interface RankState {
-  /** `ending`: the script has ended, and others have not yet taken what it sent. `elsewhere`: the program is busy with something else. */
-  readonly phase: 'waiting' | 'ending' | 'elsewhere'
+  /**
+   * `ending`: the script has ended, and others have not yet taken what it sent. `exiting`: the same after `process.exit(0)`. `elsewhere`:
+   * the program is busy with something else.
+   */
+  readonly phase: 'waiting' | 'ending' | 'exiting' | 'elsewhere'
   /** Its program has called `finalize`. */
   readonly isFinalizing?: boolean
   /** Its `process.exitCode`, or 0. */

@@ -132,9 +132,8 @@ export class Mixed implements Transport {
     return this.#towards(peer)?.queued(peer) ?? 0
   }
 
-  flush(isRead: (peer: number) => boolean): void {
-    this.#near?.flush(isRead)
-    this.#far?.flush?.(isRead)
+  flush(isRead: (peer: number) => boolean): boolean {
+    return [this.#near?.flush(isRead), this.#far?.flush?.(isRead)].includes(true)
   }
 
   drop(peer: number): void {

@@ -100,12 +100,14 @@ export interface Transport {
   /** Packets to `peer` in the transport's own queue. Packets that the system has taken may still be on their way. */
   queued(peer: number): number
   /**
-   * The process is about to exit and its event loop will not turn again: blocks until all packets have left this process or
-   * their receivers' processes have ended.
+   * The process is about to exit and its event loop will not turn again. Sends what it can, and returns true while the exit would lose
+   * packets to a living receiver. Then call it again after a pause. Packets that are sent after the first call may be dropped.
    *
-   * @param isRead whether a rank has yet to read memory of this process, which it does by itself. Then this waits for it, too
+   * It also takes the packets for which other ranks wait in the same call. So ranks that exit together never wait for each other.
+   *
+   * @param isRead whether a rank has yet to read memory of this process, which it does by itself. The exit would lose that, too
    */
-  flush?(isRead: (peer: number) => boolean): void
+  flush?(isRead: (peer: number) => boolean): boolean
   /** `peer` has ended or was given up: forget its queue, close its connection, deliver nothing more from it. */
   drop(peer: number): void
   /** Closes all. Queued packets may be lost, so wait for them first. */

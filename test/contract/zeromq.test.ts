@@ -2,11 +2,11 @@ import { expect } from 'chai'
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdtempSync, rmSync } from 'node:fs'
-import { connect, createServer } from 'node:net'
+import { connect, createServer, type AddressInfo, type Socket } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
-import { setImmediate as turn } from 'node:timers/promises'
+import { setImmediate as turn, setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { Dealer } from 'zeromq'
 import { ZeromqTransport } from '../../src/transport/zeromq/zeromq.ts'
@@ -283,5 +283,80 @@ describe('ZeromqTransport', () => {
       expect((error as Error).message).to.include(bind)
       await transport.close()
     }
+  })
+})
+
+describe('ZeromqTransport at an exit', () => {
+  let transport: ZeromqTransport
+  let hasLeft = false
+  afterEach(() => transport.close())
+
+  /** Sends a packet to a rank at this address. */
+  async function sendTo(address: string): Promise<void> {
+    const station = new Station(0)
+    hasLeft = false
+    const peer = { locate: async () => address, hasLeft: () => hasLeft }
+    transport = new ZeromqTransport({
+      rank: 0,
+      size: 2,
+      job: JOB,
+      bind: 'tcp://127.0.0.1:*',
+      lease: 0,
+      receiver: station,
+      ...peer,
+    })
+    station.transport = transport
+    transport.open()
+    station.send(1, 8)
+    await transport.reached(1)
+  }
+
+  /** Whether the exit still waits after so many milliseconds. */
+  async function waits(milliseconds: number): Promise<boolean> {
+    for (const end = performance.now() + milliseconds; performance.now() < end; await sleep(1))
+      if (!transport.flush()) return false
+    return true
+  }
+
+  /** A port that accepts connections and says nothing, as that of a stopped rank. */
+  async function silentPort(): Promise<{ readonly address: string; readonly close: () => void }> {
+    const sockets: Socket[] = []
+    const server = createServer((socket) => sockets.push(socket)).listen(0, '127.0.0.1')
+    await once(server, 'listening')
+    const close = (): void => {
+      server.close()
+      for (const socket of sockets) socket.destroy()
+    }
+    return { address: `tcp://127.0.0.1:${(server.address() as AddressInfo).port}`, close }
+  }
+
+  it('waits for a peer that does not answer, until its connection ends', async () => {
+    const { address, close } = await silentPort()
+    await sendTo(address)
+    const hasWaited = await waits(400)
+    close()
+    expect([hasWaited, await waits(10_000)]).to.deep.equal([true, false])
+  })
+
+  it('waits for a peer whose socket is missing, until it has left', async () => {
+    await sendTo(`ipc://${directory}/missing`)
+    const hasWaited = await waits(400)
+    hasLeft = true
+    expect([hasWaited, await waits(10_000)]).to.deep.equal([true, false])
+  })
+
+  it('gives up a peer whose socket stays missing @more', async function () {
+    this.timeout(60_000)
+    await sendTo(`ipc://${directory}/missing`)
+    expect(await waits(50_000)).to.equal(false)
+  })
+
+  it('does not give up a peer whose system has accepted the connection @more', async () => {
+    const { address, close } = await silentPort()
+    await sendTo(address)
+    // That is longer than the wait for any other connection.
+    const hasWaited = await waits(17_000)
+    close()
+    expect(hasWaited).to.equal(true)
   })
 })

@@ -48,3 +48,35 @@ describe('late receivers @more', function () {
     expect(code).to.equal(70)
   })
 })
+
+describe('process.exit(0) @more', function () {
+  this.timeout(120_000)
+  const THREE = ['--launcher', 'local', '--host', 'a,b,c']
+  const exit = (options: readonly string[], name: string, ...words: (string | number)[]): Promise<RunResult> => {
+    const program = fileURLToPath(new URL(`programs/${name}.js`, import.meta.url))
+    return zmpirun(['--no-label', ...options, program, ...words.map(String)], { timeout: 110_000 })
+  }
+
+  for (const options of [THREE, ['-n', '3', '--transport', 'zmq']])
+    for (const [what, rounds, bytes] of [
+      ['the first messages', 0, 8],
+      ['more than the system holds', 60, 1_000_000],
+    ] as const)
+      it(`delivers ${what} to a stopped rank, with ${options.join(' ')}`, async () => {
+        const result = await exit(options, 'exit-late', 'stopped', 2, rounds, bytes)
+        expect(result).to.include({ stdout: 'all\n', stderr: '', code: 0 })
+      })
+
+  it('waits for a receiver on another host that computes for 35 s, and no other rank takes that for a failure', async () => {
+    const { stdout, stderr, code } = await exit(THREE, 'exit-late', 'computes', 35, 60, 80_000)
+    expect({ stdout, code }, stderr).to.deep.equal({ stdout: 'all\n', code: 0 })
+  })
+
+  it('ends ranks that wait for each other in their exits, in turn on their host and between hosts', async () => {
+    const { stderr, code } = await exit(
+      ['--launcher', 'local', '--host', 'a:2,b:2', '--timeout', '25'],
+      'exit-in-circle',
+    )
+    expect(code, stderr).to.equal(0)
+  })
+})

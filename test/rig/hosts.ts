@@ -136,6 +136,11 @@ export class Hosts {
     ip('-n', this.#namespace(from), 'neigh', 'replace', this.address(to), ...nobody, 'dev', 'eth0')
   }
 
+  /** Ends `lose`. */
+  deliver(from: number, to: number): void {
+    ip('-n', this.#namespace(from), 'neigh', 'del', this.address(to), 'dev', 'eth0')
+  }
+
   /** Processes of jobs, on all hosts and of the launcher: pid and command line. */
   processes(): { pid: number; host: number; command: string }[] {
     return readdirSync('/proc')

@@ -36,9 +36,8 @@ const FEW = 2
 const TURNS = 16
 /** Milliseconds for which the last packets of a peer may still arrive after one of its connections has ended. */
 const LAST_WORDS = 100
-/** Milliseconds for which `close` and `flush` wait until the peers' systems have confirmed all, and between two looks. */
+/** Milliseconds for which `close` waits until the peers' systems have confirmed all, and between two looks. */
 const CLOSE_PATIENCE = 1000
-const FLUSH_PATIENCE = 30_000
 const PAUSE = 1
 
 /** A longer payload travels in pieces: through ZeroMQ in large ones, and through a line in those that stay in the caches. */
@@ -239,16 +238,11 @@ export class Lines implements Transport {
     return this.#carrier.queued(peer) + (this.#pairs[peer]?.line?.output.waiting ?? 0)
   }
 
-  flush(isRead: (peer: number) => boolean): void {
-    const lines = this.#lines()
-    for (const { output } of lines) output.finish()
-    this.#carrier.flush?.(isRead)
-    for (const { fd } of lines) this.#greetings?.sockets.end(fd)
-    const word = new Int32Array(new SharedArrayBuffer(4))
-    const limit = new Countdown(FLUSH_PATIENCE)
-    // Reads on, because a peer that does the same waits until its packets are taken.
-    while (lines.some((line) => this.#isUnconfirmed(line)) && !limit.isOver())
-      if (!this.#poll()) Atomics.wait(word, 0, 0, PAUSE)
+  /** The lines stay open until the exit. A peer would take an earlier end for a failure of the network. */
+  flush(isRead: (peer: number) => boolean): boolean {
+    for (const { output } of this.#lines()) output.finish()
+    this.#poll()
+    return this.#carrier.flush?.(isRead) === true || this.#lines().some((line) => this.#isUnconfirmed(line))
   }
 
   drop(peer: number): void {

@@ -34,7 +34,6 @@ const NEAR = 1000
 /** The state of a connection that the other side has broken. */
 const TCP_CLOSE = 7
 const MSG_NOSIGNAL = 0x4000
-const SHUT_WR = 1
 const SIOCOUTQ = 0x5411
 const BACKLOG = 256
 const SYN_RETRIES = 2
@@ -71,7 +70,6 @@ const PROTOTYPES = {
   getOption: 'int getsockopt(int, int, int, uintptr_t, uintptr_t)',
   send: 'int64_t send(int, uintptr_t, size_t, int)',
   receive: 'int64_t recv(int, uintptr_t, size_t, int)',
-  shutdown: 'int shutdown(int, int)',
   ioctl: 'int ioctl(int, unsigned long, uintptr_t)',
   close: 'int close(int)',
   createEpoll: 'int epoll_create1(int)',
@@ -183,11 +181,6 @@ export class Sockets {
     bytes.writeUInt32LE(1, 64)
     this.#calls.getOption(fd, IPPROTO_TCP, TCP_INFO, address, address + 64)
     return bytes[0] === TCP_CLOSE ? 0 : count
-  }
-
-  /** The other side reads to the end and then finds the connection closed. */
-  end(fd: number): void {
-    this.#calls.shutdown(fd, SHUT_WR)
   }
 
   close(fd: number): void {

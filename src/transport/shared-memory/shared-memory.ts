@@ -38,8 +38,6 @@ const OVERSUBSCRIBED_POLLS = 60
 const OVERSUBSCRIBED_TURNS = 16
 /** Milliseconds in which one rank wakes another on a busy machine. In a collective, each rank may wake every other one. */
 const WAKING_TIME = 0.05
-/** Milliseconds between two polls of a process that waits to exit. */
-const FLUSH_PAUSE = 1
 
 export interface SharedMemoryOptions extends LocalPeersOptions {
   readonly rank: number
@@ -171,12 +169,12 @@ export class SharedMemory implements Transport {
     return this.#peers.members[peer]?.queued ?? 0
   }
 
-  flush(isRead: (peer: number) => boolean): void {
-    const word = new Int32Array(new SharedArrayBuffer(4))
+  flush(isRead: (peer: number) => boolean): boolean {
     const { mayAppear = () => false } = this.#options
     const waits = (neighbour: LocalPeer | undefined): boolean =>
       neighbour !== undefined && (neighbour.queued > 0 || isRead(neighbour.rank)) && neighbour.isAlive(mayAppear)
-    while (this.#peers.members.some(waits)) if (!this.#poll(1)) Atomics.wait(word, 0, 0, FLUSH_PAUSE)
+    while (this.#poll(1)) if (!this.#peers.members.some(waits)) return false
+    return this.#peers.members.some(waits)
   }
 
   drop(peer: number): void {

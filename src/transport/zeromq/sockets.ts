@@ -1,7 +1,7 @@
 /**
  * The ZeroMQ sockets of zmpi. Only this file imports zeromq.js.
  *
- * Ranks exchange packets by `Inbox` and `Outlet`. Each rank has one `Inbox`, which receives from all peers, and an `Outlet` for
+ * Ranks exchange packets by `ReceivingSocket` and `Outlet`. Each rank has one `ReceivingSocket` for all peers, and an `Outlet` for
  * each peer to which it sends. So each connection has one direction, and the name of the `Outlet` identifies the sender.
  *
  * The processes that start and watch ranks on several hosts exchange messages by `Hub` and `Spoke`, in both directions.
@@ -10,13 +10,14 @@
  * under load a late one would end a healthy connection. None limits the number of queued messages, because its user limits their bytes.
  */
 import { randomUUID } from 'node:crypto'
-import { existsSync, readFileSync, readdirSync } from 'node:fs'
+import { existsSync, readFileSync, readdirSync, readlinkSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import type * as Zeromq from 'zeromq'
 import { checkDescriptors } from '../../descriptors.ts'
-import { MpiError } from '../../errors.ts'
+import { MpiError, readOr } from '../../errors.ts'
 import { ownRandom } from '../../globals.ts'
 import { valueOf } from '../../node-internals.ts'
+import { Countdown } from '../../wait-limits.ts'
 import type { Keys, Protection } from './keys.ts'
 
 const { capability, context, curveKeyPair, Dealer, Router } = loadZeromq()
@@ -44,13 +45,14 @@ const PROBES = 3
 /** The longest interval that Linux takes, in seconds. */
 const LONGEST_INTERVAL = 32_767
 
-// Options of libzmq for which zeromq.js has no names. The last two need a build with draft options, as all prebuilt ones are.
-// Without them, a lost connection is noticed only when something is sent.
+// Options of libzmq for which zeromq.js has no names. All but the first need a build with draft options, as all prebuilt ones
+// are. Without them, a lost connection is noticed only when something is sent, and an exit may lose messages.
 const IPC_FILTER_UID = 59
 const ROUTER_NOTIFY = 97
 const NOTIFY_DISCONNECT = 2
 const RECONNECT_STOP = 109
 const STOP_WHEN_REFUSED = 1
+const HELLO_MESSAGE = 110
 
 /**
  * Has TCP close a connection whose other end does not answer, but not within the lease. The network may fail just before the
@@ -154,6 +156,7 @@ export class ReceivingSocket extends Hub {
   bindNow(address: string): string {
     // No stranger reaches a Unix socket, and a peer may be suspended during its handshake.
     if (address.startsWith('ipc:')) this.router.handshakeInterval = 0
+    this.router.greetAll()
     const bound = this.router.listen(address)
     this.router.bindSync(this.#wakeAddress)
     return bound
@@ -209,20 +212,83 @@ export class ReceivingSocket extends Hub {
 }
 
 /**
- * Sends messages to one peer. Connects once, and never again. `send` rejects when the connection has ended. It does not copy frames of
- * more than 128 bytes, so their memory must not change until the peer has received them.
+ * In each of its turns, ZeroMQ's thread takes frames until it has 8 KiB, and writes them. So when it takes the last of these frames, it has
+ * written all earlier messages. After three turns, it also knows an option that was set before.
  */
-export class Outlet extends Dealer {
+const END_MARK = [0, 8192, 8192, 8192, 0].map((length) => new Uint8Array(length))
+
+/** True for the last message of an `Outlet`, which means nothing to its receiver. It begins with the name of the sender. */
+export function isEndMark(message: Frames): boolean {
+  return (
+    message.length === 1 + END_MARK.length && END_MARK.every(({ length }, at) => message[1 + at]?.length === length)
+  )
+}
+
+/** The largest high-water mark. */
+const MOST_QUEUED = 2 ** 31 - 1
+
+/**
+ * Sends messages to the `ReceivingSocket` of one peer. `send` rejects when the connection has ended. It does not copy frames of more than
+ * 128 bytes, so their memory must not change until the peer has received them.
+ */
+export class Outlet {
+  readonly address: string
+  readonly #dealer: ConnectedDealer
+  #sent = 0
+  #isEnded = false
+
   /**
-   * @param name identifies this connection in the peer's `Inbox`
+   * @param name identifies this connection at the peer
    * @param lease see `keepalive`
-   * @param prepare called before it connects
    */
+  constructor(name: string, address: string, keys?: Pick<Keys, 'publicKey'> | 'none', lease?: number) {
+    this.address = address
+    this.#dealer = new ConnectedDealer(name, address, keys, lease)
+  }
+
+  send(message: Uint8Array | Uint8Array[]): Promise<void> {
+    if (this.#isEnded) return Promise.resolve()
+    this.#sent++
+    return this.#dealer.send(message)
+  }
+
+  /**
+   * Tells how far ZeroMQ's thread is, without a turn of the event loop. It is `done` when the system has all messages, or the connection
+   * has ended. From `writing` on, further messages are dropped.
+   *
+   * ZeroMQ has no call for this. But nobody reads the peer's greeting, so the socket is readable exactly while it is connected. And under a
+   * high-water mark of 1, it is writable only if its queue is empty.
+   */
+  end(): 'connecting' | 'writing' | 'done' | 'unknown' {
+    const dealer = this.#dealer
+    if (!this.#isEnded) {
+      // The thread reports its progress after each half of the high-water mark. So it will do that at the end mark.
+      const highWaterMark = 2 * (this.#sent + 1)
+      if (capability.draft !== true || highWaterMark > MOST_QUEUED) return 'unknown'
+      if (!dealer.readable) return dealer.writable ? 'connecting' : 'done'
+      dealer.sendHighWaterMark = highWaterMark
+      dealer.send(END_MARK).catch(() => undefined)
+      dealer.sendHighWaterMark = 1
+      this.#isEnded = true
+    }
+    return !dealer.writable && dealer.readable ? 'writing' : 'done'
+  }
+
+  /** @param linger for so many milliseconds at most, queued messages are still sent */
+  close(linger: number): void {
+    this.#dealer.linger = linger
+    this.#dealer.close()
+  }
+}
+
+/** Connects once, and never again. */
+class ConnectedDealer extends Dealer {
+  /** @param prepare called before it connects */
   constructor(
     name: string,
     address: string,
-    keys?: Pick<Keys, 'publicKey'> | 'none',
-    lease?: number,
+    keys: Pick<Keys, 'publicKey'> | 'none' | undefined,
+    lease: number | undefined,
     largestFrame?: number,
     prepare?: (own: Zeromq.Dealer) => void,
   ) {
@@ -235,17 +301,11 @@ export class Outlet extends Dealer {
     prepare?.(this)
     this.connect(address)
   }
-
-  /** @param linger for so many milliseconds at most, queued messages are still sent */
-  override close(linger = LINGER): void {
-    this.linger = linger
-    super.close()
-  }
 }
 
 /** Exchanges messages with a `Hub`. */
 export class Spoke {
-  readonly #dealer: Outlet
+  readonly #dealer: ConnectedDealer
 
   /**
    * @param broken called when the connection has ended or cannot be made. Earlier messages may still be received.
@@ -259,7 +319,7 @@ export class Spoke {
     broken: (how: string) => void,
     lease?: number,
   ) {
-    this.#dealer = new Outlet(name, address, keys, lease, largestFrame, ({ events }) => {
+    this.#dealer = new ConnectedDealer(name, address, keys, lease, largestFrame, ({ events }) => {
       events.on('disconnect', () => broken('the connection was closed'))
       events.on('close', () => broken('nobody answers there'))
       events.on('handshake:error:protocol', () => broken('the handshake failed'))
@@ -315,6 +375,11 @@ class NotifyingRouter extends Router {
     if (process.platform === 'linux') this.setUint32Option(IPC_FILTER_UID, process.getuid?.() ?? 0)
   }
 
+  /** ZeroMQ's thread sends a message through each connection, as soon as its handshake is over. Call this before `listen`. */
+  greetAll(): void {
+    if (capability.draft === true) this.setStringOption(HELLO_MESSAGE, 'zmpi')
+  }
+
   listen(address: string): string {
     if (address.includes('[')) this.ipv6 = true
     const [, place = '', first = '', last = ''] = /^(.*:)(\d+)-(\d+)$/.exec(address) ?? []
@@ -338,33 +403,74 @@ class NotifyingRouter extends Router {
   }
 }
 
-/** Milliseconds between two looks at ZeroMQ's thread, how often it must have been idle, and the most looks. */
-const EXIT_PAUSE = 10
-const IDLE_LOOKS = 20
-const MOST_LOOKS = 3000
+/** Milliseconds for which an exit waits if nothing tells whether messages have left. */
+const BLIND_WAIT = 200
+/** An exit waits so many leases and seconds for a connection that nobody accepts. An agent reports a firewall before that. */
+const [CONNECT_LEASES, CONNECT_SECONDS] = [3, 15]
+/** Milliseconds between two looks at the TCP connections, of which a host may have thousands. */
+const TCP_PAUSE = 25
 
-/**
- * Blocks until ZeroMQ's thread has sent all that it has been given. The library cannot tell, so this waits until the thread
- * uses no processor time any more. Where the system does not tell that, this waits for 0.2 s.
- */
-export function waitForSending(): void {
-  const word = new Int32Array(new SharedArrayBuffer(4))
-  const threads = existsSync('/proc/self/task') ? readdirSync('/proc/self/task') : []
-  const thread = threads.find((id) => textOf(`/proc/self/task/${id}/comm`).startsWith('ZMQbg/IO'))
-  let before = ''
-  for (let idle = 0, looks = 0; idle < IDLE_LOOKS && looks < MOST_LOOKS; looks++) {
-    Atomics.wait(word, 0, 0, EXIT_PAUSE)
-    const now = textOf(`/proc/self/task/${thread}/schedstat`)
-    idle = now === before ? idle + 1 : 0
-    before = now
+/** The wait of a process that exits, until the systems of its peers have its messages. A peer may be stopped for any time. */
+export class ExitWait {
+  readonly #hasLeft: (peer: number) => boolean
+  readonly #connecting: Countdown
+  #blind: Countdown | undefined
+  #nextLook = 0
+  #goesOn = true
+
+  /**
+   * @param hasLeft ZeroMQ does not report every connection that has failed
+   * @param lease see `keepalive`
+   */
+  constructor(hasLeft: (peer: number) => boolean, lease: number = DEFAULT_LEASE) {
+    this.#hasLeft = hasLeft
+    this.#connecting = new Countdown(1000 * (CONNECT_LEASES * lease + CONNECT_SECONDS))
+  }
+
+  /** Ends the outlets, whose indices are the peers. Returns false when the process may exit. Does not block. */
+  goesOn(outlets: readonly (Outlet | undefined)[]): boolean {
+    if (!this.#goesOn || performance.now() < this.#nextLook) return this.#goesOn
+    const all = outlets.flatMap((outlet, peer) =>
+      outlet && !this.#hasLeft(peer) ? { address: outlet.address, state: outlet.end() } : [],
+    )
+    if (all.some(({ state }) => state === 'writing')) return true
+    const queues = all.some(({ address }) => address.startsWith('tcp:')) ? tcpQueues() : undefined
+    if (queues !== undefined) this.#nextLook = performance.now() + TCP_PAUSE
+    this.#goesOn = all.some(({ address, state }) => {
+      const { isAccepted, unconfirmed } = connectionTo(address, queues)
+      if (state === 'connecting') return isAccepted || !this.#connecting.isOver()
+      if (unconfirmed !== undefined && (unconfirmed > 0 || state === 'done')) return unconfirmed > 0
+      return !(this.#blind ??= new Countdown(BLIND_WAIT)).isOver()
+    })
+    return this.#goesOn
   }
 }
 
-/** The text of a file of the system; empty if there is none. */
-function textOf(path: string): string {
-  try {
-    return readFileSync(path, 'latin1')
-  } catch {
-    return ''
+/** What the system tells about a connection. `unconfirmed`: bytes that the other side does not have yet, if that is known. */
+function connectionTo(
+  address: string,
+  queues: ReadonlyMap<number, number> | undefined,
+): { readonly isAccepted: boolean; readonly unconfirmed: number | undefined } {
+  if (address.startsWith('ipc://')) return { isAccepted: existsSync(address.slice('ipc://'.length)), unconfirmed: 0 }
+  if (queues === undefined) return { isAccepted: false, unconfirmed: undefined }
+  const unconfirmed = queues.get(Number(address.slice(address.lastIndexOf(':') + 1)))
+  return { isAccepted: unconfirmed !== undefined, unconfirmed: unconfirmed ?? 0 }
+}
+
+const ESTABLISHED = '01'
+
+/** For each port to which this process has TCP connections: the bytes that the other side has not confirmed. Only Linux tells that. */
+function tcpQueues(): ReadonlyMap<number, number> | undefined {
+  const tables = ['tcp', 'tcp6'].map((name) => readOr('', () => readFileSync(`/proc/self/net/${name}`, 'latin1')))
+  if (tables[0] === '') return undefined
+  const descriptors = readOr([], () => readdirSync('/proc/self/fd'))
+  const own = new Set(descriptors.map((fd) => readOr('', () => readlinkSync(`/proc/self/fd/${fd}`))))
+  const queues = new Map<number, number>()
+  for (const line of tables.join('').split('\n')) {
+    const [, , remote = '', state, queued = '', , , , , inode] = line.trim().split(/ +/)
+    if (state !== ESTABLISHED || !own.has(`socket:[${inode}]`)) continue
+    const port = Number.parseInt(remote.slice(-4), 16)
+    queues.set(port, (queues.get(port) ?? 0) + Number.parseInt(queued, 16))
   }
+  return queues
 }

@@ -16,7 +16,7 @@ import { loadNative } from '../native.ts'
 import type { PacketLimits, Receiver, Transport } from '../transport.ts'
 import { CopyPool, LentCopies, Packer, SMALL, acknowledgement, bareAcknowledgement, isBare, unpack } from './frames.ts'
 import { ZEROMQ_LIMITS, type Protection } from './keys.ts'
-import { ReceivingSocket, Outlet, prepareSockets, type Frames, waitForSending } from './sockets.ts'
+import { ExitWait, Outlet, ReceivingSocket, isEndMark, prepareSockets, type Frames } from './sockets.ts'
 
 type WholeMessage = Uint8Array | [header: Uint8Array, body: Uint8Array]
 
@@ -56,6 +56,11 @@ export class PeerConnection {
 
   get waiting(): number {
     return this.#waiting.length
+  }
+
+  /** Undefined until the peer's address is known, and after the end. */
+  get outlet(): Outlet | undefined {
+    return this.#outlet
   }
 
   send(message: WholeMessage): void {
@@ -279,6 +284,8 @@ interface ZeromqSettings {
    * their ranks have ended.
    */
   readonly locateNow?: (found: (peer: number, address: string) => void, waits: boolean) => void
+  /** Whether a rank has ended. Asked between the calls of `flush`. */
+  readonly hasLeft?: (peer: number) => boolean
 }
 
 export class ZeromqTransport implements Transport {
@@ -310,6 +317,7 @@ export class ZeromqTransport implements Transport {
   #runLength = 0
   readonly #header = new Header()
   readonly #body: Body = { bytes: new Uint8Array(0), offset: 0, owned: false, memory: undefined }
+  #exit: ExitWait | undefined
   #closed = false
 
   constructor(settings: ZeromqSettings) {
@@ -391,12 +399,13 @@ export class ZeromqTransport implements Transport {
     if (this.#received[peer] !== this.#acknowledged[peer]) this.#acknowledge(peer)
   }
 
-  /** Waits for peers that have not communicated yet, and for ZeroMQ's thread, because the end of the process would end it. */
-  flush(): void {
+  /** Blocks until the addresses of all peers are known. The end of the process would also end ZeroMQ's thread. */
+  flush(): boolean {
     this.#flush()
     this.#settings.locateNow?.(this.#found, true)
     for (const connection of this.#connections) connection?.flush(true)
-    waitForSending()
+    this.#exit ??= new ExitWait(this.#settings.hasLeft ?? (() => false), this.#settings.lease)
+    return this.#exit.goesOn(this.#connections.map((connection) => connection?.outlet))
   }
 
   drop(peer: number): void {
@@ -479,7 +488,7 @@ export class ZeromqTransport implements Transport {
       if (!isEnd) this.refused++
       return
     }
-    if (this.#gone[peer] === true) return
+    if (this.#gone[peer] === true || isEndMark(message)) return
     if (isEnd) return this.#lose(peer, 'connection closed')
     this.#hasSent[peer] = true
     if (second !== undefined) this.#bodyArrived(peer, second.byteLength)

@@ -30,7 +30,12 @@ function open(environment: Partial<RankEnvironment>, spin?: string): ReturnType<
     { environment: entered, network: entered.localSize < entered.size ? NETWORK : undefined },
     spin,
     RECEIVER,
-    { locate: () => Promise.reject(new Error('nobody')), locateNow: () => {}, isUnheardOf: () => false },
+    {
+      locate: () => Promise.reject(new Error('nobody')),
+      locateNow: () => {},
+      isUnheardOf: () => false,
+      hasLeft: () => false,
+    },
   )
 }
 

@@ -112,6 +112,7 @@ describe('a large payload that its sender has buffered', () => {
       waits.push(isRead(PEER))
       rank.arrive({ kind: Kind.done, peerId: announced?.id ?? 0 })
       waits.push(isRead(PEER))
+      return false
     }
     rank.endpoint.handOver()
     expect(waits).to.deep.equal([true, false])
