@@ -5,6 +5,8 @@
  * Argument: the seed.
  */
 import { equal } from 'node:assert/strict'
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
 import { writeSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { allowFailure, finalize, isMpiError, world } from '../../src/index.ts'
@@ -23,18 +25,30 @@ const plan: Plan = {
   tell: (event) => void writeSync(1, `${event}\n`),
 }
 
-/** More messages than one poll reads. They lie unreceived during the steps. */
+/** More messages than one poll reads, or more bytes than a connection holds. */
 async function sendBacklog(): Promise<void> {
-  for (let number = 0; number < backlog; number++) await world.send(number, (rank + 1) % size)
+  for (let number = 0; number < backlog; number++)
+    await world.send(new Int32Array(length).fill(number), (rank + 1) % size)
   plan.tell(`sent the backlog from ${rank}`)
+}
+
+/** The sender of the backlog may end meanwhile. */
+async function beLate(): Promise<void> {
+  const how = random.pick(['not at all', 'waits', 'computes', 'is stopped', 'is stopped'])
+  if (how === 'waits') await sleep(2000)
+  if (how === 'computes') Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 2000)
+  if (how === 'is stopped') {
+    const shell = spawn('sh', ['-c', `kill -STOP ${process.pid}; sleep 2; kill -CONT ${process.pid}`], {
+      stdio: 'ignore',
+    })
+    await once(shell, 'exit')
+  }
 }
 
 async function receiveBacklog(): Promise<void> {
   const sender = (rank + size - 1) % size
-  // The sender may have ended long before.
-  await sleep(random.pick([0, 2000]))
   try {
-    for (let number = 0; number < backlog; number++) equal(await world.receive(sender), number)
+    for (let number = 0; number < backlog; number++) equal((await world.receive<Int32Array>(sender)).at(-1), number)
   } catch (error) {
     if (isMpiError(error) && error.code === 'ERR_RANK_EXITED') plan.tell(`missed the backlog from ${sender}`)
     noteError(plan, error)
@@ -45,16 +59,30 @@ const comm = await world.duplicate()
 // After some rounds, ranks of different hosts have a line. After about 100, those of one host use the board.
 for (let round = random.pick([0, 40, 130]); round > 0; round--) await comm.alltoall(Array<number>(size).fill(round))
 const steps = chooseSteps(plan)
-const backlog = random.pick([0, 0, 300, 3000, 10_000])
+const [backlog, length] = random.pick([
+  [0, 0],
+  [300, 1],
+  [3000, 1],
+  [10_000, 1],
+  [12, 20_000],
+  [300, 1000],
+] as const)
 // From here on, the ranks choose differently.
 for (let draws = 1000 * rank; draws > 0; draws--) random.word()
 const ending = random.pick(['finalizes', 'finalizes', 'exits', 'exits', 'returns', rank === 0 ? 'returns' : 'dies'])
 if (ending === 'dies') allowFailure()
 if (plan.mayBeStuck || ending === 'returns') plan.tell('may be stuck')
-await sendBacklog().catch((error: unknown) => noteError(plan, error))
+// An early backlog lies unreceived during the steps. A late one may still be on its way at the end.
+const isEarly = random.chance(0.3)
+if (isEarly) await sendBacklog().catch((error: unknown) => noteError(plan, error))
 const calls = Promise.all(await startSteps(plan, steps, comm)).then(() => true)
 const areOver = await Promise.race([calls, sleep(random.pick([0, 1000]), false)])
-if (random.chance(0.5)) await receiveBacklog()
+// So the sender of a late rank is seldom late itself.
+const receives = random.chance(rank % 2 === 0 ? 0.1 : 0.9)
+if (receives) await beLate()
+else await sleep(200)
+if (!isEarly) await sendBacklog().catch((error: unknown) => noteError(plan, error))
+if (receives) await receiveBacklog()
 if (ending === 'exits' && !areOver) plan.tell('may lose messages')
 if (ending === 'finalizes') await finalize().catch((error: unknown) => noteError(plan, error))
 if (ending === 'exits') process.exit(0)
