@@ -156,7 +156,7 @@ export class ReceivingSocket extends Hub {
   bindNow(address: string): string {
     // No stranger reaches a Unix socket, and a peer may be suspended during its handshake.
     if (address.startsWith('ipc:')) this.router.handshakeInterval = 0
-    this.router.greetAll()
+    this.router.enableHello()
     const bound = this.router.listen(address)
     this.router.bindSync(this.#wakeAddress)
     return bound
@@ -256,8 +256,8 @@ export class Outlet {
    * Tells how far ZeroMQ's thread is, without a turn of the event loop. It is `done` when the system has all messages, or the connection
    * has ended. From `writing` on, further messages are dropped.
    *
-   * ZeroMQ has no call for this. But nobody reads the peer's greeting, so the socket is readable exactly while it is connected. And under a
-   * high-water mark of 1, it is writable only if its queue is empty.
+   * ZeroMQ has no call for this. But nobody reads the peer's hello message, so the socket is readable exactly while it is connected. And
+   * under a high-water mark of 1, it is writable only if its queue is empty.
    */
   end(): 'connecting' | 'writing' | 'done' | 'unknown' {
     const dealer = this.#dealer
@@ -375,8 +375,8 @@ class NotifyingRouter extends Router {
     if (process.platform === 'linux') this.setUint32Option(IPC_FILTER_UID, process.getuid?.() ?? 0)
   }
 
-  /** ZeroMQ's thread sends a message through each connection, as soon as its handshake is over. Call this before `listen`. */
-  greetAll(): void {
+  /** ZeroMQ's thread sends a hello message through each connection, as soon as its handshake is over. Call this before `listen`. */
+  enableHello(): void {
     if (capability.draft === true) this.setStringOption(HELLO_MESSAGE, 'zmpi')
   }
 
@@ -407,8 +407,9 @@ class NotifyingRouter extends Router {
 const BLIND_WAIT = 200
 /** An exit waits so many leases and seconds for a connection that nobody accepts. An agent reports a firewall before that. */
 const [CONNECT_LEASES, CONNECT_SECONDS] = [3, 15]
-/** Milliseconds between two looks at the TCP connections, of which a host may have thousands. */
-const TCP_PAUSE = 25
+/** A host may have thousands of TCP connections. The pause after a look at them is so many times as long as the look, up to so many ms. */
+const TCP_PAUSE = 10
+const LONGEST_PAUSE = 100
 
 /** The wait of a process that exits, until the systems of its peers have its messages. A peer may be stopped for any time. */
 export class ExitWait {
@@ -434,8 +435,9 @@ export class ExitWait {
       outlet && !this.#hasLeft(peer) ? { address: outlet.address, state: outlet.end() } : [],
     )
     if (all.some(({ state }) => state === 'writing')) return true
+    const start = performance.now()
     const queues = all.some(({ address }) => address.startsWith('tcp:')) ? tcpQueues() : undefined
-    if (queues !== undefined) this.#nextLook = performance.now() + TCP_PAUSE
+    this.#nextLook = performance.now() + Math.min(LONGEST_PAUSE, TCP_PAUSE * (performance.now() - start))
     this.#goesOn = all.some(({ address, state }) => {
       const { isAccepted, unconfirmed } = connectionTo(address, queues)
       if (state === 'connecting') return isAccepted || !this.#connecting.isOver()
@@ -457,7 +459,8 @@ function connectionTo(
   return { isAccepted: unconfirmed !== undefined, unconfirmed: unconfirmed ?? 0 }
 }
 
-const ESTABLISHED = '01'
+/** An established connection in Linux's table: the port of the other side, the bytes in the send queue, and the inode. */
+const ESTABLISHED = /:([\dA-F]{4}) 01 ([\dA-F]{8}):(?:\S+ +){5}(\d+)/g
 
 /** For each port to which this process has TCP connections: the bytes that the other side has not confirmed. Only Linux tells that. */
 function tcpQueues(): ReadonlyMap<number, number> | undefined {
@@ -466,10 +469,9 @@ function tcpQueues(): ReadonlyMap<number, number> | undefined {
   const descriptors = readOr([], () => readdirSync('/proc/self/fd'))
   const own = new Set(descriptors.map((fd) => readOr('', () => readlinkSync(`/proc/self/fd/${fd}`))))
   const queues = new Map<number, number>()
-  for (const line of tables.join('').split('\n')) {
-    const [, , remote = '', state, queued = '', , , , , inode] = line.trim().split(/ +/)
-    if (state !== ESTABLISHED || !own.has(`socket:[${inode}]`)) continue
-    const port = Number.parseInt(remote.slice(-4), 16)
+  for (const [, remote = '', queued = '', inode] of tables.join('').matchAll(ESTABLISHED)) {
+    if (!own.has(`socket:[${inode}]`)) continue
+    const port = Number.parseInt(remote, 16)
     queues.set(port, (queues.get(port) ?? 0) + Number.parseInt(queued, 16))
   }
   return queues
