@@ -5,24 +5,24 @@
  */
 import type { ChildProcess } from 'node:child_process'
 import { readlinkSync, writeFileSync } from 'node:fs'
-import { connect, type Server, type Socket } from 'node:net'
+import type { Server, Socket } from 'node:net'
 import { availableParallelism, totalmem } from 'node:os'
 import { Readable } from 'node:stream'
 import { readOr } from '../errors.ts'
 import { ControlWriter, LineDecoder, encodeLine, enclosureOf } from '../protocol/control.ts'
-import type { AgentMessage, FoundAddress, Network, RankMessage, Write } from '../protocol/control.ts'
+import type { AgentMessage, Network, RankMessage, Write } from '../protocol/control.ts'
 import type { Enclosure, OnProgress } from '../protocol/enclosure.ts'
 import { writeEnvironment, type RankEnvironment } from '../protocol/environment.ts'
 import { acceptRanks, controlPathOf, isWindows, signalWindows } from '../protocol/windows.ts'
 import { loadNative } from '../transport/native.ts'
-import { setWaitLimit, within } from '../wait-limits.ts'
+import { within } from '../wait-limits.ts'
 import type { Agent, AgentEvents, RankStart } from './agent.ts'
 import { StateLock } from './claims.ts'
 import { readGroupLimits } from './machine.ts'
 import type { Child, Exit } from './posix-spawn.ts'
 import { isGroupAlive, readText, sendSignal, processStatusOf } from './processes.ts'
 import type { Reaper } from './reaper.ts'
-import { hostOf, portOf } from './remote/addresses.ts'
+import { RouteChecks } from './remote/routes.ts'
 import { CONTROL_FD, runsPreload, spawnRank } from './spawn.ts'
 
 /** A pipe that outlives its rank is closed after this many milliseconds without data. */
@@ -35,9 +35,6 @@ const EXIT_STOPPED = 143
 const STARTING = 50
 /** Milliseconds between two checks for stopped processes, of this process's memory, and of the age of the job's files. */
 const CHECK_STATES = 1000
-/** Leases, and at least milliseconds, for a connection to another host. TCP tries again within twice the length of an outage. */
-const LEASES = 2
-const LEAST = 5000
 
 /** Facts that all ranks of the job share. */
 export interface JobFacts extends Pick<
@@ -88,8 +85,7 @@ export class LocalAgent implements Agent {
   /** Ranks whose processes in other sessions are still to be killed, and the search that is under way. */
   readonly #unswept: number[] = []
   #search = Promise.resolve()
-  /** By other hosts, see `#checkRoute`. */
-  readonly #routes = new Map<string, Socket>()
+  readonly #routes: RouteChecks | undefined
   readonly #onProgress = (): void => this.#events.onProgress?.()
 
   /** @param reaper guards the ranks as long as they are there */
@@ -97,6 +93,7 @@ export class LocalAgent implements Agent {
     this.#facts = facts
     this.#events = events
     this.#reaper = reaper
+    this.#routes = facts.network && new RouteChecks(facts.network, (rank, cut) => events.onMessage(rank, cut))
   }
 
   start(ranks: readonly RankStart[]): void {
@@ -118,7 +115,7 @@ export class LocalAgent implements Agent {
     if (local === undefined) return
     for (const message of others) {
       if (message.type === 'signal') this.#signalRank(local, message.signal)
-      if (message.type === 'at') this.#checkRoute(rank, message)
+      this.#routes?.hear(rank, message)
     }
     local.control.send(others)
   }
@@ -151,7 +148,7 @@ export class LocalAgent implements Agent {
   close(): void {
     this.#stateLock.close()
     clearInterval(this.#checks)
-    for (const socket of this.#routes.values()) socket.destroy()
+    this.#routes?.close()
     for (const { process: child, control, streams } of this.#ranks.values()) {
       child.unref()
       control.destroy()
@@ -167,24 +164,6 @@ export class LocalAgent implements Agent {
     // A rank that does not lead its group yet has no children. `leader.kill` would throw if the signal is not permitted.
     const isDone = (leader.exitCode ?? leader.signalCode) !== null || sendSignal(group, signal)
     if (!isDone && isForGroup) this.#reaper.signal(group, signal)
-  }
-
-  /** If a firewall drops packets, ZeroMQ reports nothing. So the agent itself connects to each host to which its ranks will connect. */
-  #checkRoute(rank: number, { rank: peer, address }: FoundAddress): void {
-    const { network } = this.#facts
-    const host = hostOf(address)
-    if (network === undefined || host === '' || this.#routes.has(host)) return
-    const socket = connect({ host, port: portOf(address) }).unref()
-    this.#routes.set(host, socket)
-    const conclude = (): void => {
-      if (socket.connecting) this.#events.onMessage(rank, { type: 'cut', peer, reason: `nobody answers at ${address}` })
-      socket.destroy()
-    }
-    const patience = Math.max(LEAST, LEASES * (network.lease ?? 0) * 1000)
-    const timer = setWaitLimit(conclude, patience).unref()
-    // If the connection is refused, the rank itself reports that.
-    socket.on('error', () => {}).once('connect', () => socket.destroy())
-    socket.once('close', () => clearTimeout(timer))
   }
 
   async #startAll(ranks: readonly RankStart[]): Promise<void> {

@@ -26,6 +26,7 @@ import { readDefaults, secondsOf } from './options.ts'
 import { hostIdentity, sendSignal } from './processes.ts'
 import { addressOn, hostOf, localAddressTowards } from './remote/addresses.ts'
 import { LauncherConnection } from './remote/connection.ts'
+import { RouteChecks } from './remote/routes.ts'
 import { PROTOCOL, type Order, type Registrant } from '../protocol/agents.ts'
 import { setWaitLimit, within } from '../wait-limits.ts'
 
@@ -60,6 +61,7 @@ class AdoptedRank {
   #coordinator: LauncherConnection | undefined
   /** The memory that the ranks of this host share, open as long as this process lives. */
   #segment: number | undefined
+  #routes: RouteChecks | undefined
   /** The rank has ended, or is about to. */
   isLeaving = false
   onLeave: () => void = () => {}
@@ -130,6 +132,7 @@ class AdoptedRank {
           process.stderr.write(`zmpi: ${message.text}\n`)
           break
         case 'tell':
+          for (const told of message.messages) this.#routes?.hear(this.#rank, told)
           this.tell(...message.messages)
           break
         case 'signal':
@@ -152,6 +155,7 @@ class AdoptedRank {
 
   #enter({ environment: facts, network }: Entry): void {
     const segment = facts.segment === '' ? '' : `/proc/${process.pid}/fd/${this.#segment}`
+    this.#routes = network && new RouteChecks(network, (_, cut) => this.#hear(cut))
     this.tell({ type: 'entry', entry: { environment: { ...facts, segment }, network } })
   }
 

@@ -55,7 +55,7 @@ describe('the encrypted ZeroMQ transport @more', () => {
   for (const [what, options] of intruders)
     it(`hears nothing of a peer with ${what}, though it gives a rank's name`, async () => {
       const socket = new Dealer({
-        routingId: `zmpi ${JOB} 1`,
+        routingId: `zmpi ${JOB} 1 0`,
         linger: 0,
         sendTimeout: 0,
         reconnectInterval: -1,
@@ -84,7 +84,10 @@ describe('the encrypted ZeroMQ transport @more', () => {
     ['HTTP', Buffer.from('GET / HTTP/1.1\r\nHost: a\r\n\r\n')],
     ['noise', Buffer.alloc(5000, 0xa7)],
     ['zeros', Buffer.alloc(500)],
-    ['ZMTP 1.0 with the name of a rank', Buffer.concat([Buffer.from([10, 0]), Buffer.from(`zmpi ${JOB} 1`), packet()])],
+    [
+      'ZMTP 1.0 with the name of a rank',
+      Buffer.concat([Buffer.from([11, 0]), Buffer.from(`zmpi ${JOB} 1 0`), packet()]),
+    ],
     ['a greeting without encryption', greeting],
   ]
   for (const [what, speech] of speeches)
@@ -103,7 +106,7 @@ describe('the encrypted ZeroMQ transport @more', () => {
     const socket = new Dealer({
       ...own,
       curveServerKey: keys.publicKey,
-      routingId: `zmpi ${JOB} 1`,
+      routingId: `zmpi ${JOB} 1 0`,
       linger: 0,
       reconnectInterval: -1,
     })

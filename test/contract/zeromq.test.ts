@@ -172,7 +172,7 @@ describe('ZeromqTransport against bad input', () => {
   for (const [title, frames, reason] of malformed) {
     it(`gives up a rank whose message has ${title}, and hears the others`, async () => {
       const [zero, , two] = stations
-      await intruder(`zmpi ${JOB} 1`).send(frames())
+      await intruder(`zmpi ${JOB} 1 0`).send(frames())
       await zero.until(() => zero.losses.length === 1)
       expect(zero.losses[0]?.peer).to.equal(1)
       expect(zero.losses[0]?.reason).to.match(reason)
@@ -184,7 +184,8 @@ describe('ZeromqTransport against bad input', () => {
 
   it('drops and counts what comes from no rank of this job, and hears the ranks', async () => {
     const [zero, , two] = stations
-    const names = [null, `zmpi ${JOB + 1} 1`, `zmpi ${JOB} 0`, `zmpi ${JOB} 3`, `zmpi ${JOB} 01`, `zmpi ${JOB} -1`]
+    const ends = ['0 0', '3 0', '01 0', '-1 0', '1 2', '1']
+    const names = [null, `zmpi ${JOB + 1} 1 0`, ...ends.map((end) => `zmpi ${JOB} ${end}`)]
     for (const name of names) await intruder(name).send(frame({}, 8))
     zero.transport.listen(true)
     while ((transports[0]?.refused ?? 0) < names.length) await turn()
@@ -271,6 +272,51 @@ describe('ZeromqTransport', () => {
     await zero.until(() => zero.losses.length === 1)
     expect(zero.losses).to.deep.equal([{ peer: 1, reason: 'rank 1 has ended', after: 0 }])
     await transport.close()
+  })
+
+  it('drops what was sent to a rank that had its port before', async () => {
+    const receivers = [new Station(0), new Station(1), new Station(2)] as const
+    const [zero, , two] = receivers
+    const [from, ended, to] = await openZeromq(receivers, () => 'tcp://127.0.0.1:*')
+    if (from === undefined || ended === undefined || to === undefined) throw new Error('three ranks were opened')
+    ended.address = to.address
+    zero.transport = from
+    two.transport = to
+    zero.send(1, 8)
+    to.listen(true)
+    while (to.refused + two.arrivals.length === 0) await turn()
+    await Promise.all([from.close(), ended.close(), to.close()])
+    expect(two.arrivals).to.deep.equal([])
+  })
+
+  it('delivers nothing behind a connection that was reset, although ZeroMQ connects again', async () => {
+    const [zero, one] = [new Station(0), new Station(1)]
+    const to = made('tcp://127.0.0.1:*', () => Promise.resolve(''), one)
+    to.open()
+    const sockets: Socket[] = []
+    const relay = createServer((socket) => {
+      const onward = connect(Number(/\d+$/.exec(to.address)?.[0]), '127.0.0.1')
+      for (const end of [socket, onward]) sockets.push(end.on('error', () => undefined))
+      socket.pipe(onward).pipe(socket)
+    }).listen(0, '127.0.0.1')
+    await once(relay, 'listening')
+    const from = made('tcp://127.0.0.1:*', async () => `tcp://127.0.0.1:${(relay.address() as AddressInfo).port}`, zero)
+    from.open()
+    zero.transport = from
+    one.transport = to
+    zero.send(1, 8)
+    await one.until(() => one.arrivals.length === 1)
+    for (const socket of sockets) socket.resetAndDestroy()
+    await Promise.all([once(relay, 'connection'), one.until(() => one.losses.length === 1)])
+    zero.send(1, 8)
+    while (from.flush()) await sleep(1)
+    // The receiver closes its end when its thread has read everything.
+    await Promise.all([from.close(), once(sockets.at(-1) as Socket, 'close')])
+    to.poll()
+    await to.close()
+    relay.close()
+    expect(one.arrivals).to.have.length(1)
+    expect(one.losses).to.deep.equal([{ peer: 0, reason: 'connection closed', after: 1 }])
   })
 
   it('refuses to open at an address that cannot be bound', async () => {

@@ -54,6 +54,20 @@ describeSlurm('ranks that zmpirun has not started', (rig) => {
     expect(await rig.hosts.leftovers()).to.deep.equal([])
   })
 
+  it('name a firewall between two hosts', async () => {
+    const restore = rig.hosts.reject(2, 3, 'EHOSTUNREACH')
+    try {
+      const environment = { ZMPI_LEASE: '1', ZMPI_INTERFACE: `${rig.hosts.address(0)}/24` }
+      const job = rig.command([...SRUN, process.execPath, program('ring.mjs')], environment)
+      expect(await job.ended).to.not.equal(0)
+      expect(job.stderr)
+        .to.match(/connection to rank \d on h3: nobody answers at tcp:/)
+        .and.include('next: open the firewall between these hosts')
+    } finally {
+      restore()
+    }
+  })
+
   it('lose nothing by a cut of 0.8 of the lease', async () => {
     const lease = 10
     const job = await met({ ZMPI_LEASE: String(lease) }, [program('until.mjs')])

@@ -24,6 +24,21 @@ describeRig('an exit between hosts', (rig) => {
       expect(job.lines.at(-1)).to.equal('[1] all')
     })
 
+  it('delivers its first messages although there is no route for 1 s', async () => {
+    const job = rig.run(['-H', 'h1,h2', program('exit.mjs'), '0'])
+    await job.until('met', 2)
+    const restore = rig.hosts.reject(1, 2, 'EHOSTUNREACH')
+    try {
+      job.child.stdin?.end()
+      await job.until('sent', 1)
+      await sleep(1000)
+    } finally {
+      restore()
+    }
+    expect(await job.ended, job.stderr).to.equal(0)
+    expect(job.lines.at(-1)).to.equal('[1] all')
+  })
+
   it('does not hide a firewall', async () => {
     rig.hosts.lose(3, 2)
     const job = rig.run(['-H', 'h3,h2', program('exit.mjs'), '0'])

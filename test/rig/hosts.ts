@@ -12,6 +12,8 @@ const HOSTS = [1, 2, 3]
 /** For commands that end by themselves, so that a test cannot hang in one. */
 const BOUNDED = { encoding: 'utf8', stdio: 'pipe', timeout: 30_000 } as const
 const SSHD = '/usr/sbin/sshd'
+/** Kinds of routes that give the errors of firewalls. */
+const ROUTES = { EHOSTUNREACH: 'unreachable', EACCES: 'prohibit' }
 
 /** Why there can be no such hosts here; undefined: there can. */
 export function whyNoHosts(): string | undefined {
@@ -139,6 +141,13 @@ export class Hosts {
   /** Ends `lose`. */
   deliver(from: number, to: number): void {
     ip('-n', this.#namespace(from), 'neigh', 'del', this.address(to), 'dev', 'eth0')
+  }
+
+  /** Makes each connection from one host to another fail at once with this error. Returns the function that ends that. */
+  reject(from: number, to: number, error: keyof typeof ROUTES): () => void {
+    const change = (how: string): void => ip('-n', this.#namespace(from), 'route', how, ROUTES[error], this.address(to))
+    change('add')
+    return () => change('del')
   }
 
   /** Processes of jobs, on all hosts and of the launcher: pid and command line. */

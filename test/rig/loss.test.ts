@@ -105,6 +105,24 @@ describeRig('a job on three hosts that loses a part', (rig) => {
     expect(job.stdout.match(/done/g)).to.have.length(6)
   }).timeout(120_000)
 
+  it('loses nothing if there is no route just when two ranks first connect', async () => {
+    const job = rig.run(['-H', 'h1,h2', '--lease', '2', program('first-contact.mjs')])
+    await job.until('met', 2)
+    const restore = rig.hosts.reject(1, 2, 'EHOSTUNREACH')
+    try {
+      job.child.stdin?.write('send\n')
+      await job.until('sent', 1)
+      await new Promise((resolve) => setTimeout(resolve, 1500))
+    } finally {
+      restore()
+    }
+    await job.until('answered', 1)
+    // That is longer than the agent's patience with a host, and the launcher's with its report.
+    await new Promise((resolve) => setTimeout(resolve, 9000))
+    job.child.stdin?.end()
+    expect([await job.ended, job.stderr]).to.deep.equal([0, ''])
+  })
+
   it('loses nothing by a cut of 0.8 of the lease', async () => {
     const lease = 10
     const job = await started('--lease', String(lease), program('until.mjs'))

@@ -45,4 +45,19 @@ describeRig('hosts with several addresses', (rig) => {
       .and.include('next: open the firewall between these hosts')
     expect(await rig.hosts.leftovers()).to.deep.equal([])
   })
+
+  for (const error of ['EHOSTUNREACH', 'EACCES'] as const)
+    it(`are named when a firewall between them answers with ${error}`, async () => {
+      const restore = rig.hosts.reject(1, 2, error)
+      try {
+        const job = rig.run(['-H', 'h1,h2', '--lease', '1', program('first-contact.mjs')])
+        job.child.stdin?.end()
+        expect(await job.ended, job.stderr).to.equal(70)
+        expect(job.stderr)
+          .to.match(new RegExp(`connection to rank 1 on h2: nobody answers at tcp:\\S+ \\(${error}\\)`))
+          .and.include('next: open the firewall between these hosts')
+      } finally {
+        restore()
+      }
+    })
 })

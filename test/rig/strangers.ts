@@ -18,7 +18,7 @@ export const SPEECHES: [string, Buffer, boolean][] = [
   ['HTTP', Buffer.from('GET / HTTP/1.1\r\nHost: a\r\n\r\n'), false],
   ['noise', Buffer.alloc(5000, 0xa7), false],
   ['noise without end', Buffer.alloc(64, 0xa7), true],
-  ['ZMTP 1.0', Buffer.concat([Buffer.from([8, 0]), Buffer.from('zmpi 1 1'), Buffer.alloc(100)]), false],
+  ['ZMTP 1.0', Buffer.concat([Buffer.from([11, 0]), Buffer.from('zmpi 1 1 0'), Buffer.alloc(100)]), false],
   ['ZMTP 1.0 with a frame without end', Buffer.concat([Buffer.from([1, 0, 0xff]), LONG]), true],
   ['ZMTP 2.0', Buffer.concat([Buffer.from('ff00000000000000017f0105', 'hex'), Buffer.alloc(100)]), false],
   ['plain ZMTP 3.0', Buffer.concat([greeting('NULL'), Buffer.from('0419055245414459', 'hex')]), false],

@@ -6,8 +6,8 @@
  *
  * The processes that start and watch ranks on several hosts exchange messages by `Hub` and `Spoke`, in both directions.
  *
- * No socket reconnects, because the messages under way would be lost without an error. None uses ZeroMQ's heartbeats, because
- * under load a late one would end a healthy connection. None limits the number of queued messages, because its user limits their bytes.
+ * No connection is replaced, because the messages under way would be lost. No socket uses ZeroMQ's heartbeats, because under load
+ * a late one would end a healthy connection. None limits the number of queued messages, because its user limits their bytes.
  */
 import { randomUUID } from 'node:crypto'
 import { existsSync, readFileSync, readdirSync, readlinkSync } from 'node:fs'
@@ -52,6 +52,7 @@ const ROUTER_NOTIFY = 97
 const NOTIFY_DISCONNECT = 2
 const RECONNECT_STOP = 109
 const STOP_WHEN_REFUSED = 1
+const STOP_WHEN_HANDSHAKE_FAILS = 2
 const HELLO_MESSAGE = 110
 
 /**
@@ -224,6 +225,14 @@ export function isEndMark(message: Frames): boolean {
   )
 }
 
+/**
+ * An outlet tries again if TCP finds no route to its peer, as during a short outage. These are the first and the longest pause, in ms.
+ *
+ * Then ZeroMQ also connects again after a connection has ended, which cannot be turned off. If the peer has ended, it is refused and stops.
+ * Otherwise the peer learns of the end of the first connection, and must ignore all later messages of that name.
+ */
+const RETRIES = { reconnectInterval: 10, reconnectMaxInterval: 500 }
+
 /** The largest high-water mark. */
 const MOST_QUEUED = 2 ** 31 - 1
 
@@ -243,7 +252,9 @@ export class Outlet {
    */
   constructor(name: string, address: string, keys?: Pick<Keys, 'publicKey'> | 'none', lease?: number) {
     this.address = address
-    this.#dealer = new ConnectedDealer(name, address, keys, lease)
+    this.#dealer = new ConnectedDealer(name, address, keys, lease, undefined, (dealer) => {
+      if (capability.draft === true && address.startsWith('tcp:')) Object.assign(dealer, RETRIES)
+    })
   }
 
   send(message: Uint8Array | Uint8Array[]): Promise<void> {
@@ -281,7 +292,7 @@ export class Outlet {
   }
 }
 
-/** Connects once, and never again. */
+/** Connects once, unless `prepare` lets it try again. */
 class ConnectedDealer extends Dealer {
   /** @param prepare called before it connects */
   constructor(
@@ -296,7 +307,7 @@ class ConnectedDealer extends Dealer {
     // The handshake has no limit, because the peer may be stopped. Its machine accepts the connection meanwhile.
     const once = { reconnectInterval: -1, handshakeInterval: 0 }
     super({ ...commonOptions(largestFrame, lease), ...clientOptions(keys), ...once, routingId: name })
-    if (capability.draft === true) this.setInt32Option(RECONNECT_STOP, STOP_WHEN_REFUSED)
+    if (capability.draft === true) this.setInt32Option(RECONNECT_STOP, STOP_WHEN_REFUSED | STOP_WHEN_HANDSHAKE_FAILS)
     if (address.includes('[')) this.ipv6 = true
     prepare?.(this)
     this.connect(address)

@@ -1,7 +1,7 @@
 /**
  * The transport over ZeroMQ: TCP between hosts, and local sockets on one host.
  *
- * Packets to one peer go through one connection, which never reconnects. When it ends, `lost` is called after the last packet.
+ * Packets to one peer go through one connection. When it ends, `lost` is called after the last packet, and no later one is read.
  * Small packets are copied into a shared frame, larger bodies into memory of their own, because ZeroMQ reads them later in its own
  * thread, when the program may have transferred its array. Of a long payload only some pieces are copied at a time. The others wait
  * until the peer has acknowledged those. `locate` tells the address of a peer.
@@ -321,7 +321,7 @@ export class ZeromqTransport implements Transport {
   #closed = false
 
   constructor(settings: ZeromqSettings) {
-    const { size, job } = settings
+    const { rank, size, job } = settings
     this.#settings = settings
     this.#receiver = settings.receiver
     this.#connections = Array.from({ length: size }, () => undefined)
@@ -329,7 +329,7 @@ export class ZeromqTransport implements Transport {
     this.#acknowledged = new Int32Array(size)
     this.#gone = Array.from({ length: size }, () => false)
     this.#hasSent = Array.from({ length: size }, () => false)
-    for (let rank = 0; rank < size; rank++) if (rank !== settings.rank) this.#ranks.set(nameOf(job, rank), rank)
+    for (let peer = 0; peer < size; peer++) if (peer !== rank) this.#ranks.set(nameOf(job, peer, rank), peer)
     prepareSockets(size)
     this.#inbox = new ReceivingSocket(ZEROMQ_LIMITS.fragmentBytes + 1024, settings.keys, settings.lease)
     this.#reader = new Reader(this.#inbox, this.#arrived)
@@ -465,7 +465,7 @@ export class ZeromqTransport implements Transport {
   #connection(peer: number): PeerConnection {
     const { job, rank } = this.#settings
     return (this.#connections[peer] ??= new PeerConnection(
-      nameOf(job, rank),
+      nameOf(job, rank, peer),
       this.#locate(peer),
       this.#settings,
       this.#pool,
@@ -547,7 +547,7 @@ function removalOf(address: string): Error | undefined {
   return isMissing ? new Error(`${path} was removed, as by a program that cleans temporary files`) : undefined
 }
 
-/** The name of a rank's connections. By this name, messages of other jobs are dropped before they are read. */
-function nameOf(job: number, rank: number): string {
-  return `zmpi ${job} ${rank}`
+/** The name of a connection. By this name, a rank drops messages for another job, or for a rank that had its port before. */
+function nameOf(job: number, source: number, destination: number): string {
+  return `zmpi ${job} ${source} ${destination}`
 }
