@@ -272,6 +272,8 @@ function afterBreak(reason: string, speaker: Speaker | undefined): string {
   if (reason.endsWith('cleans temporary files')) return 'set TMPDIR to a directory that no such program cleans'
   if (/listen at ipc:.*Permission denied/.test(reason)) return 'let the rank keep its user, or choose another TMPDIR'
   if (reason.includes('cannot listen at ipc:')) return 'set TMPDIR to a directory on a local disk'
+  if (/listen at tcp:.*(assign requested address|Address not available)/.test(reason))
+    return 'see whether its host has lost that address, or the rank runs in a container with another network'
   const option = speaker === 'zmpi' ? 'ZMPI_INTERFACE' : '--interface'
   return /^connection to rank \d+ on /.test(reason)
     ? `open the firewall between these hosts, or name another network that they share (${option})`

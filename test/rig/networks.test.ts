@@ -46,6 +46,15 @@ describeRig('hosts with several addresses', (rig) => {
     expect(await rig.hosts.leftovers()).to.deep.equal([])
   })
 
+  it('are out of reach for a rank with a network of its own, as in a container', async () => {
+    const command = ['unshare', '--net', 'sh', '-c', 'ip link set lo up && exec "$@"', 'sh', process.execPath]
+    const job = rig.run(['-H', 'h1,h2', ...command, program('ring.mjs')])
+    expect(await job.ended, job.stderr).to.equal(70)
+    expect(job.stderr)
+      .to.match(/cannot listen at tcp:/)
+      .and.include('next: see whether its host has lost that address, or the rank runs in a container')
+  })
+
   for (const error of ['EHOSTUNREACH', 'EACCES'] as const)
     it(`are named when a firewall between them answers with ${error}`, async () => {
       const restore = rig.hosts.reject(1, 2, error)
