@@ -231,7 +231,7 @@ describe('a script as program', () => {
     expect(code).to.equal(0)
     const times = stdout.trim().split('\n').map(Number)
     expect(times).to.have.length(ranks)
-    // The ranks share caches and memory. With some flags of V8, these loops take five times as long.
+    // Ranks may share a core as its threads. With some flags of V8, these loops take four times as long.
     expect(Math.min(...times)).to.be.below(2.5 * alone)
   })
 
