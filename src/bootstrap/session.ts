@@ -514,6 +514,9 @@ function block(): void {
 /** True when another thread of this process runs or could run. False where the system does not tell. */
 function othersCompute(): boolean {
   const threads = readOr([], () => readdirSync('/proc/self/task')).filter((thread) => thread !== String(process.pid))
-  const stats = threads.map((thread) => readOr('', () => readFileSync(`/proc/self/task/${thread}/stat`, 'latin1')))
-  return stats.some((stat) => stat.startsWith(') R', stat.lastIndexOf(')')))
+  // Reads each thread twice. One pass may miss work that goes from a later thread to an earlier one meanwhile.
+  return [...threads, ...threads].some((thread) => {
+    const stat = readOr('', () => readFileSync(`/proc/self/task/${thread}/stat`, 'latin1'))
+    return stat.startsWith(') R', stat.lastIndexOf(')'))
+  })
 }
