@@ -459,7 +459,7 @@ export class ExitWait {
   }
 }
 
-/** What the system tells about a connection. `unconfirmed`: bytes that the other side does not have yet, if that is known. */
+/** Returns the state of a connection. `unconfirmed` counts the bytes that the other side does not have yet, if the system tells that. */
 function connectionTo(
   address: string,
   queues: ReadonlyMap<number, number> | undefined,
