@@ -12,7 +12,7 @@ import { isWindows } from '../protocol/windows.ts'
 import type { RankResult } from './ending.ts'
 import { launchJob, listenToSignals, lockDirectory, type LaunchRequest, type Servers } from './launch-job.ts'
 import { thisMachine } from './machine.ts'
-import { MAXIMUM_RANKS, UsageError } from './option-table.ts'
+import { MAXIMUM_RANKS, UsageError, withSettings } from './option-table.ts'
 import { OptionValues, readJobOptions, type Application, type LaunchOptions } from './options.ts'
 import { processTargets, type OutputTargets } from './output.ts'
 import { planJob } from './plan.ts'
@@ -146,7 +146,7 @@ function withLaunchError<T>(step: () => T): T {
 
 /** A program gets an MpiError where zmpirun would print its usage. */
 function rethrow(error: unknown): never {
-  throw error instanceof UsageError ? new MpiError('ERR_LAUNCH', error.message, { cause: error }) : error
+  throw error instanceof UsageError ? new MpiError('ERR_LAUNCH', withSettings(error.message), { cause: error }) : error
 }
 
 async function run(settings: LaunchSettings, prepared: Prepared): Promise<LaunchEnd> {

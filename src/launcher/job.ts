@@ -43,6 +43,8 @@ export interface JobRequest {
   readonly runs?: JobRuns
   /** Begins the launcher's own lines. @default 'zmpirun' */
   readonly speaker?: Speaker
+  /** The launcher is part of a user's program. */
+  readonly isEmbedded?: boolean | undefined
 }
 
 /** Returns false for a request that it does not know. */
@@ -105,7 +107,7 @@ export class Job {
   readonly #timers: NodeJS.Timeout[] = []
 
   constructor(request: JobRequest, createAgent: (events: AgentEvents) => Agent) {
-    const { options, output, log, speaker = 'zmpirun', runs = new JobRuns() } = request
+    const { options, output, log, speaker = 'zmpirun', isEmbedded = false, runs = new JobRuns() } = request
     this.#request = request
     this.#speaker = speaker
     this.#runs = runs
@@ -115,6 +117,7 @@ export class Job {
       output,
       log,
       speaker,
+      isEmbedded,
       killGrace: options.killGrace,
       silence: options.lease * SILENT_LEASES,
       areSaving: () => this.#looks?.isRunning === true,

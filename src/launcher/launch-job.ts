@@ -21,7 +21,7 @@ import { Job, type JobRequest, type JobResult } from './job.ts'
 import { LocalAgent, type JobFacts } from './local-agent.ts'
 import { JobRuns } from './looks.ts'
 import type { Placement } from './mapping.ts'
-import { UsageError } from './option-table.ts'
+import { UsageError, withSettings } from './option-table.ts'
 import { secondsOf, type LaunchOptions } from './options.ts'
 import { Output, outputStyle, tolerantOutput, type OutputTargets } from './output.ts'
 import type { Plan } from './plan.ts'
@@ -38,15 +38,16 @@ export interface Servers extends Required<Pick<JobRequest, 'onRequest' | 'onLost
   readonly onJob?: (job: Pick<Job, 'kill'>, directory: string, output: Pick<Output, 'untilShown'>) => void
 }
 
-export interface LaunchRequest extends Pick<JobRequest, 'onRecorded' | 'onBacklog' | 'onSaving' | 'stoppedAfter'> {
+export interface LaunchRequest extends Pick<
+  JobRequest,
+  'onRecorded' | 'onBacklog' | 'onSaving' | 'stoppedAfter' | 'isEmbedded'
+> {
   readonly options: LaunchOptions
   readonly plan: Plan
   readonly environment: NodeJS.ProcessEnv
   readonly targets: OutputTargets
   /** The input for the rank of `options.stdin`. 'own': this process's stdin. */
   readonly input: Readable | 'own' | undefined
-  /** The launcher is part of a user's program. */
-  readonly isEmbedded?: boolean
   readonly servers?: Servers | undefined
   /** The caller has called `lockDirectory`, for more than one job. */
   readonly hasLock?: boolean
@@ -77,7 +78,7 @@ function mayRunAgain({ options, plan, environment, servers }: LaunchRequest): bo
 }
 
 async function runJob(request: LaunchRequest, runs: JobRuns, listen: Listen): Promise<JobResult> {
-  const { options, plan, environment, targets, servers } = request
+  const { options, plan, environment, targets, servers, isEmbedded } = request
   const size = plan.placements.length
   const isFirst = servers?.replaced === undefined
   const started = plan.placements.filter(({ rank }) => isFirst || rank === servers.replaced)
@@ -92,7 +93,7 @@ async function runJob(request: LaunchRequest, runs: JobRuns, listen: Listen): Pr
       : tolerantOutput(targets, style)
   const log = createLogger(options.logLevel, 'zmpirun', (line) => output.notice(line))
   const here = started.filter(({ host }) => host.isLocal).length
-  const warn = (text: string): void => output.notice(`zmpirun: warning: ${text}`)
+  const warn = (text: string): void => output.notice(`zmpirun: warning: ${isEmbedded ? withSettings(text) : text}`)
   if (isFirst) plan.warnings.forEach(warn)
   const { inheritor, input } = chooseInput(request)
   listen(() => job)
@@ -141,7 +142,20 @@ async function runJob(request: LaunchRequest, runs: JobRuns, listen: Listen): Pr
         : await prepareFleet(request, facts, { createLocal, reaper, log, warn })
     const { stoppedAfter, onRecorded, onBacklog, onSaving } = request
     job = new Job(
-      { options, ranks, output, input, log, stoppedAfter, onRecorded, onBacklog, onSaving, ...servers, runs },
+      {
+        options,
+        ranks,
+        output,
+        input,
+        log,
+        stoppedAfter,
+        onRecorded,
+        onBacklog,
+        onSaving,
+        ...servers,
+        runs,
+        isEmbedded,
+      },
       createAgent,
     )
     servers?.onJob?.(job, directory, output)

@@ -88,6 +88,42 @@ export const OPTIONS: readonly Option[] = Object.entries(TABLE).flatMap(([group,
 
 export const NAMES: readonly string[] = OPTIONS.flatMap(({ name, alias }) => (alias ? [name, alias] : [name]))
 
+/** The settings of `launch`, `startPool` and `startSession` for the options that messages name. */
+const SETTINGS: Readonly<Record<string, string>> = {
+  '-n': 'ranks',
+  '--ppn': 'ranksPerHost',
+  '-H': 'hosts',
+  '--host': 'hosts',
+  '--hostfile': 'hostfile',
+  '--bind-to': 'bindTo',
+  '--oversubscribe': 'oversubscribe',
+  '--gpus-per-rank': 'gpusPerRank',
+  '-x': 'environment',
+  '--wdir': 'workingDirectory',
+  '--output': 'outputDirectory',
+  '--stdin': 'stdin',
+  '--timeout': 'timeout',
+  '--strict': 'strict',
+  '--kill-grace': 'killGrace',
+  '--transport': 'transport',
+  '--interface': 'interface',
+  '--insecure': 'insecure',
+  '--launcher': 'launcher',
+  '--ssh-args': 'sshArguments',
+  '--verbose': 'logLevel',
+  '--log-level': 'logLevel',
+}
+
+/** A command that a message tells the user to type. Its options have no settings. */
+const COMMAND = /(?:(?:by hand|command alone): |\b(?:ulimit|salloc|mpiexec|zmpirun) -)[^;]*/g
+
+/** Adds the settings for the options that a message names, because a program that starts ranks has no command line for them. */
+export function withSettings(message: string): string {
+  const words = new Set(message.replaceAll(COMMAND, '').match(/(?<=^|[ (])--?[a-zA-Z][a-z-]*(?=$|[ ,:;)])/g))
+  const hints = [...words].flatMap((word) => (word in SETTINGS ? `${word} is the setting ${SETTINGS[word]}` : []))
+  return hints.length === 0 ? message : `${message}; here ${hints.join(', and ')}`
+}
+
 export interface Synonym {
   /** Without dashes, divided by blanks. A `-` stands for `_`, too. */
   readonly names: string

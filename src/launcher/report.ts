@@ -10,12 +10,15 @@ import { FREE_DESCRIPTORS, NODE_COMMAND, NO_DESCRIPTOR, placeOfError } from './a
 import { adviceAfterExit, adviceAfterSignal, crashOf, hasStack, shortenStack, trimEmpty } from './advice.ts'
 import type { HostFailure, ProcessEnd } from './agent.ts'
 import type { FailureCause, Leftovers, Loss, RankRecord } from './ending.ts'
+import { withSettings } from './option-table.ts'
 
 /** The program that reports: zmpirun, or the coordinator of ranks that another launcher has started. */
 export type Speaker = 'zmpirun' | 'zmpi'
 
 export interface FailureFacts {
   readonly speaker?: Speaker
+  /** A program has started the job, by settings instead of options. */
+  readonly isEmbedded?: boolean
   readonly failure: FailureCause
   readonly rank: Pick<RankRecord, 'rank' | 'host' | 'isLocal' | 'pid' | 'command'> | undefined
   readonly lastWords: { readonly lines: readonly string[]; readonly alreadyShown: boolean }
@@ -67,7 +70,7 @@ export function failureBlock(facts: FailureFacts): string {
   const hidden = `still ran ${TIME_TO_FAIL / 1000} s later; a slow finally block may hide an error there`
   if (late.length > 0) below.push(`${ranksText(late)} ${hidden}`)
   if (others > 0) below.push(`${counted(others, rank === undefined ? 'rank' : 'other rank')} stopped`)
-  if (next !== '') below.push(`next: ${next}`)
+  if (next !== '') below.push(`next: ${facts.isEmbedded === true ? withSettings(next) : next}`)
   const where = rank === undefined ? '' : `${nameRank(rank)} `
   return [`${speaker}: ${where}${what}`, ...below.map((line) => `  ${line}`), ''].join('\n')
 }

@@ -17,6 +17,7 @@ interface JobFailureOptions extends Pick<ObserverOptions, 'records' | 'post' | '
   readonly output: Output
   readonly log: Logger
   readonly speaker: Speaker
+  readonly isEmbedded: boolean
   /** Seconds from one signal to the next, if the user has set them. */
   readonly killGrace: number | undefined
   /** Ranks keep their state. SIGTERM does not end them before it is saved. */
@@ -129,9 +130,10 @@ export class JobFailure {
   }
 
   #signal(signal: NodeJS.Signals): void {
-    const { output, speaker, areSaving } = this.#options
+    const { output, speaker, isEmbedded, areSaving } = this.#options
     if (signal === 'SIGKILL' && leavesTimeToSave(this.first) && areSaving()) {
-      const option = speaker === 'zmpi' ? 'ZMPI_KILL_GRACE' : '--kill-grace'
+      const own = isEmbedded ? 'killGrace' : '--kill-grace'
+      const option = speaker === 'zmpi' ? 'ZMPI_KILL_GRACE' : own
       output.notice(`${speaker}: warning: ${UNSAVED}; next: make the steps shorter, or allow more time (${option})\n`)
     }
     this.#options.signal(signal)
@@ -174,7 +176,7 @@ export class JobFailure {
     const failure = this.#toReport
     if (failure === undefined || this.#isReported) return
     this.#isReported = true
-    const { records, output, speaker } = this.#options
+    const { records, output, speaker, isEmbedded } = this.#options
     const rank = 'rank' in failure ? records[failure.rank] : undefined
     const lastWords = this.#lastWordsOf(rank)
     const facts = {
@@ -182,6 +184,7 @@ export class JobFailure {
       rank,
       lastWords,
       speaker,
+      isEmbedded,
       others: this.#others,
       activity: this.#activity,
       late: this.#late,

@@ -146,6 +146,25 @@ describe('launch', () => {
     )
   })
 
+  it('names its own settings where zmpirun names an option: in errors, warnings and reports', async () => {
+    const { message } = await rejection(launch({ program: 'true', hosts: 'a,b', ranksPerHost: 1, ranks: 5 }))
+    expect(message).to.match(/lower -n; here --ppn is the setting ranksPerHost, and -n is the setting ranks$/)
+    const { stderr } = await launch({
+      program: 'sleep',
+      arguments: ['60'],
+      hosts: 'localhost:1',
+      ranks: 2,
+      timeout: 0.1,
+    })
+    expect(stderr).to.match(/warning: 2 ranks on 1 slot .*; here --oversubscribe is the setting oversubscribe$/m)
+    expect(stderr).to.match(/next: raise --timeout.*; here --timeout is the setting timeout$/m)
+  })
+
+  it('names no setting for an option of another command', async () => {
+    const { message } = await rejection(launch({ program: 'true', launcher: 'slurm' }))
+    expect(message).to.match(/salloc -n 4 .*; here --launcher is the setting launcher$/)
+  })
+
   const wrong: readonly [settings: object | undefined, message: string][] = [
     [undefined, 'settings is undefined; legal: an object'],
     [{ program: 'true', rank: 1 }, 'unknown setting rank; is it ranks?'],
