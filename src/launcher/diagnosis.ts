@@ -83,8 +83,9 @@ export class Observer {
   /**
    * A row for each rank, and if all have waited for some time, what does not fit together. Takes up to `COMPUTING` ms.
    * @param advises adds how to find the line of a rank that computes
+   * @param isNetwork the network has failed, so the waits tell nothing about mistakes of the program
    */
-  async table(advises = false): Promise<readonly string[]> {
+  async table({ advises = false, isNetwork = false } = {}): Promise<readonly string[]> {
     // On a busy machine, this process may be late. After `setImmediate`, messages that have arrived meanwhile are read.
     await new Promise((resolve) => setImmediate(resolve))
     const size = this.#live().length
@@ -93,7 +94,7 @@ export class Observer {
     const isStill =
       states.size === size &&
       [...states.values()].every(({ phase, seconds }) => phase === 'waiting' && seconds >= STILL)
-    if (isStill) return [...table, ...standstillLines(states)]
+    if (isStill && !isNetwork) return [...table, ...standstillLines(states)]
     return advises ? [...table, ...stackLines(this.#options.records.filter(({ rank }) => !states.has(rank)))] : table
   }
 
@@ -421,7 +422,8 @@ function notCalled({ operation }: Wait, states: States): string | undefined {
   const [first] = missing
   if (first === undefined) return undefined
   const instead = states.get(first)?.operations[0]
-  const where = instead === undefined ? '' : `: rank ${first} waits in ${placed(instead)}`
+  const call = instead && (placed(instead) === placed(operation) ? 'an earlier call there' : placed(instead))
+  const where = call === undefined ? '' : `: rank ${first} waits in ${call}`
   return `${ranksText(missing)} ${missing.length === 1 ? 'has' : 'have'} not called ${placed(operation)}${where}`
 }
 

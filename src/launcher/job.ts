@@ -197,7 +197,7 @@ export class Job {
   report(): void {
     void this.#failure.observer
       // Ranks that keep state handle SIGINT themselves, so Node prints no stack for it.
-      .table(this.#looks === undefined)
+      .table({ advises: this.#looks === undefined })
       .then((lines) => this.#say(['the ranks:', ...lines.map((line) => `  ${line}`)].join('\n')))
   }
 

@@ -277,6 +277,8 @@ function afterBreak(reason: string, speaker: Speaker | undefined): string {
   if (reason.includes('cannot listen at ipc:')) return 'set TMPDIR to a directory on a local disk'
   if (/listen at tcp:.*(assign requested address|Address not available)/.test(reason))
     return 'see whether its host has lost that address, or the rank runs in a container with another network'
+  if (/^connection to rank \d+ on .*: connection closed$/.test(reason))
+    return 'see whether a firewall or NAT between these hosts ends connections that are open'
   const option = speaker === 'zmpi' ? 'ZMPI_INTERFACE' : '--interface'
   return /^connection to rank \d+ on /.test(reason)
     ? `open the firewall between these hosts, or name another network that they share (${option})`

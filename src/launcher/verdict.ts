@@ -113,7 +113,7 @@ export class JobFailure {
     if (failure.kind === 'deadlock') this.#breakDeadlock(failure.lines, signals)
     else if (failure.kind === 'timeout' || (TABLED.has(failure.kind) && this.observer.hasMuchToTell)) {
       // The ranks say what they are doing before they are ended.
-      const table = this.observer.table()
+      const table = this.observer.table({ isNetwork: failure.kind === 'broken' || failure.kind === 'silence' })
       this.#escalation.schedule(signals, table)
       this.#activity = await table
     } else this.#escalation.start(signals)

@@ -150,6 +150,17 @@ export class Hosts {
     return () => change('del')
   }
 
+  /** Resets TCP connections of a host, as a firewall does that has forgotten them. @param choose gets them all, as two addresses with ports */
+  reset(host: number, choose: (all: readonly string[]) => readonly string[]): void {
+    const ss = (...words: string[]): string =>
+      execFileSync('nsenter', [`--net=/run/netns/${this.#namespace(host)}`, 'ss', '-Htn', ...words], BOUNDED)
+    const all = [...ss('state', 'established').matchAll(/(\S+:\d+) +(\S+:\d+)/g)].map(
+      ([, own, other]) => `${own} ${other}`,
+    )
+    for (const [own = '', other = ''] of choose(all).map((ends) => ends.split(' ')))
+      ss('--kill', 'src', own, 'dst', other)
+  }
+
   /** Processes of jobs, on all hosts and of the launcher: pid and command line. */
   processes(): { pid: number; host: number; command: string }[] {
     return readdirSync('/proc')

@@ -46,6 +46,19 @@ describeRig('hosts with several addresses', (rig) => {
     expect(await rig.hosts.leftovers()).to.deep.equal([])
   })
 
+  for (const transport of ['auto', 'zmq'])
+    it(`are named, and the program is not blamed, when a firewall resets their connections (${transport})`, async () => {
+      const job = rig.run(['-H', 'h1,h2,h3', '--transport', transport, program('half-barrier.mjs')])
+      await job.until('met', 3)
+      rig.hosts.reset(1, (all) => all.filter((ends) => ends.includes(` ${rig.hosts.address(2)}:`)))
+      expect(await job.ended, job.stderr).to.equal(70)
+      expect(job.stderr)
+        .to.match(/connection to rank \d on h\d: connection closed/)
+        .and.include('next: see whether a firewall or NAT between these hosts ends connections')
+        .and.not.include('likely cause')
+      expect(await rig.hosts.leftovers()).to.deep.equal([])
+    })
+
   it('are out of reach for a rank with a network of its own, as in a container', async () => {
     const command = ['unshare', '--net', 'sh', '-c', 'ip link set lo up && exec "$@"', 'sh', process.execPath]
     const job = rig.run(['-H', 'h1,h2', ...command, program('ring.mjs')])

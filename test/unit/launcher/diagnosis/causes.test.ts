@@ -45,6 +45,13 @@ describe('likelyCauses', () => {
     ])
   })
 
+  it('names a rank that is behind in a loop of collectives', () => {
+    const inCall = (call: number, peer: number) => state([barrier(call, [peer])], { collectives: [[1, call]] })
+    expect(likelyCauses(states(inCall(0, 1), inCall(1, 0)), [])).to.deep.equal([
+      'rank 0 has not called barrier() at a.ts:1: rank 0 waits in an earlier call there',
+    ])
+  })
+
   it('names ranks that have called a collective with different roots', () => {
     const gathers = (root: number, peer: number) =>
       state([{ ...barrier(0, [peer]), text: `gather(root ${root})` }], { collectives: [[1, 0]] })
