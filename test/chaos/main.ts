@@ -6,6 +6,7 @@ import { runCareless, runExits, runSession, runSurvivors, runThrower } from './c
 import { runEnding } from './endings.ts'
 import { generate } from './generate.ts'
 import { runInterrupted } from './interruptions.ts'
+import { runOutage } from './outages.ts'
 import { MEMORY_LENGTHS, runOverMemory, type Report } from './over-memory.ts'
 import { PROCESS_LENGTHS, runOverProcesses } from './over-processes.ts'
 import { runPool } from './pools.ts'
@@ -27,6 +28,7 @@ const USAGE = `npm run chaos -- [options]
                   session: calls of a session in which a rank throws while the others communicate
                   thrower: a rank throws during random calls, and all ranks clean up
                   suspension: jobs, pools and sessions whose processes are all stopped for 35 s
+                  outages: the network of three hosts fails under jobs, pools and sessions (needs root)
   --program N     only the program of this seed, as a failure names it
   --repeats N     so many times (1)
   --show          prints the program
@@ -104,6 +106,7 @@ const SERIES = {
   session: { runJob: runSession, success: 'sessions have gone on after each error' },
   thrower: { runJob: runThrower, success: 'jobs have reported the error that ended them' },
   suspension: { runJob: runSuspended, success: 'rounds of 20 suspended jobs have ended well' },
+  outages: { runJob: runOutage, success: 'jobs, pools and sessions have outlasted their outages, or have named them' },
 }
 
 async function runSeries(name: keyof typeof SERIES, first: number, minutes: number): Promise<boolean> {
