@@ -90,6 +90,8 @@ export function otherErrors(first: FailureFacts['lastWords'], others: readonly R
   for (const { rank, lastWords } of others) {
     if (lastWords.alreadyShown || lastWords.lines.some((line) => /\bMpiError\b/.test(line))) continue
     const words = shortenStack(lastWords.lines)
+    // The rank was killed before it had printed its error.
+    if (words.length === 0) continue
     const place = placeOfError(words)
     if (!byPlace.has(place)) byPlace.set(place, { words, ranks: [] })
     byPlace.get(place)?.ranks.push(rank)

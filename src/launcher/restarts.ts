@@ -155,7 +155,8 @@ class Runs extends JobRuns {
 /** Whether the job may end otherwise the next time. `hasRun`: its hosts could be used before. */
 function mayEndOtherwise(failure: FailureCause, hasRun: boolean): boolean {
   if (failure.kind === 'hosts') return hasRun || failure.failures.some(({ isLost }) => isLost)
-  return failure.kind === 'process' || (failure.kind === 'broken' && failure.reason.startsWith('connection to rank'))
+  if (failure.kind === 'broken') return failure.reason.startsWith('connection to rank')
+  return failure.kind === 'process' || failure.kind === 'silence'
 }
 
 /** The host of each rank. */

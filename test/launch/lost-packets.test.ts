@@ -45,6 +45,15 @@ const FAULTS: readonly Fault[] = [
   },
 ]
 
+function runWith({ deed, packet, way }: Omit<Fault, 'what' | 'told'>, ...options: string[]): Promise<RunResult> {
+  const env = {
+    // Node 26 warns of the only kind of hooks that Node 20 has.
+    NODE_OPTIONS: `--no-deprecation --import=${JSON.stringify(program('lossy.mjs'))}`,
+    ZMPI_TEST_FAULT: JSON.stringify({ from: 0, to: 1, deed, packet }),
+  }
+  return zmpirun(['-n', '2', ...options, '--lease', '0.5', program('talk.mjs'), way], { env, timeout: 60_000 })
+}
+
 describe('packets that do not arrive once @more', function () {
   this.timeout(120_000)
   const pool = new Pool(3)
@@ -57,13 +66,7 @@ describe('packets that do not arrive once @more', function () {
     for (const { what, deed, packet, way, told } of FAULTS) {
       let run: Promise<RunResult>
       begun.push(() => {
-        const env = {
-          // Node 26 warns of the only kind of hooks that Node 20 has.
-          NODE_OPTIONS: `--no-deprecation --import=${JSON.stringify(program('lossy.mjs'))}`,
-          ZMPI_TEST_FAULT: JSON.stringify({ from: 0, to: 1, deed, packet }),
-        }
-        const words = ['-n', '2', '--transport', transport, '--lease', '0.5', program('talk.mjs'), way]
-        run = pool.run(() => zmpirun(words, { env, timeout: 60_000 }))
+        run = pool.run(() => runWith({ deed, packet, way }, '--transport', transport))
         run.catch(() => {})
       })
       it(`are told: ${what}, over ${transport}`, async () => {
@@ -73,4 +76,9 @@ describe('packets that do not arrive once @more', function () {
         expect(code).to.equal(70)
       })
     }
+
+  it('make the job restart if nothing arrives any more, as any lost connection does', async () => {
+    const { stderr } = await runWith({ deed: 'silence', packet: 3, way: 'answered' }, '--restarts', '1')
+    expect(stderr).to.match(/^zmpirun: packets were lost[^]*\nzmpirun: restart 1 of 1\n/)
+  })
 })

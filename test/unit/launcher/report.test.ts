@@ -247,6 +247,10 @@ describe('otherErrors', () => {
     ])
   })
 
+  it('leaves out a rank that was killed before it had printed its error', () => {
+    expect(of(uncaught('Error: boom', 3), { lines: [''], alreadyShown: false })).to.deep.equal([])
+  })
+
   it('leaves out the error of the first failure, its consequences, and what the user has seen', () => {
     const first = uncaught('Error: no file 3', 3)
     const consequence = uncaught('MpiError: receive(source 3) cannot complete: rank 3 has failed', 9)
