@@ -10,7 +10,7 @@ import type { Job, JobResult } from './job.ts'
 import type { LaunchRequest, Listen } from './launch-job.ts'
 import { JobRuns } from './looks.ts'
 import { thisMachine } from './machine.ts'
-import { UsageError } from './option-table.ts'
+import { UsageError, withSettings } from './option-table.ts'
 import { planJob, type Plan } from './plan.ts'
 import { counted, shortened } from '../text.ts'
 
@@ -142,7 +142,7 @@ class Runs extends JobRuns {
       return planJob(this.request.options, thisMachine(), this.request.environment, this.#lost)
     } catch (error) {
       if (!(error instanceof UsageError)) throw error
-      this.#say(`warning: ${error.message}`)
+      this.#say(`warning: ${this.request.isEmbedded === true ? withSettings(error.message) : error.message}`)
       return undefined
     }
   }

@@ -1,4 +1,6 @@
-import { createReadStream } from 'node:fs'
+import { createReadStream, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
 import { Readable } from 'node:stream'
 import { pathToFileURL } from 'node:url'
 import { expect } from 'chai'
@@ -158,6 +160,24 @@ describe('launch', () => {
     })
     expect(stderr).to.match(/warning: 2 ranks on 1 slot .*; here --oversubscribe is the setting oversubscribe$/m)
     expect(stderr).to.match(/next: raise --timeout.*; here --timeout is the setting timeout$/m)
+  })
+
+  it('names its own settings when a restart finds no room', async () => {
+    const directory = mkdtempSync(join(tmpdir(), 'zmpi-library-'))
+    const hostfile = join(directory, 'hosts')
+    writeFileSync(hostfile, 'localhost slots=2\n')
+    try {
+      const { stderr } = await launch({
+        program: 'sh',
+        arguments: ['-c', 'echo localhost slots=1 max_slots=1 >"$0.$$"; mv "$0.$$" "$0"; exit 1', hostfile],
+        hostfile,
+        ranks: 2,
+        restarts: 1,
+      })
+      expect(stderr).to.match(/^zmpirun: warning: .*; here .*-n is the setting ranks/m)
+    } finally {
+      rmSync(directory, { recursive: true })
+    }
   })
 
   it('names no setting for an option of another command', async () => {
