@@ -43,7 +43,7 @@ describeRig('an exit between hosts', (rig) => {
     rig.hosts.lose(3, 2)
     const job = rig.run(['-H', 'h3,h2', program('exit.mjs'), '0'])
     job.child.stdin?.end()
-    expect(await job.ended, job.stderr).to.equal(70)
+    expect(await job.ended.finally(() => rig.hosts.deliver(3, 2)), job.stderr).to.equal(70)
     expect(job.stderr)
       .to.match(/^ {2}0 +h3 +exits, waits to deliver its messages/m)
       .and.include('next: open the firewall between these hosts')

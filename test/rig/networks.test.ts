@@ -39,7 +39,7 @@ describeRig('hosts with several addresses', (rig) => {
   it('are named when one host does not reach the other', async () => {
     rig.hosts.lose(3, 2)
     const job = rig.run(['-H', 'h2,h3', '--lease', '1', program('ring.mjs')])
-    expect(await job.ended, job.stderr).to.equal(70)
+    expect(await job.ended.finally(() => rig.hosts.deliver(3, 2)), job.stderr).to.equal(70)
     expect(job.stderr)
       .to.match(/connection to rank \d on h\d: nobody answers at tcp:/)
       .and.include('next: open the firewall between these hosts')
