@@ -21,9 +21,9 @@ const BEGINNING = 1800
 const LAUNCHER = 254
 
 /** Each begins an outage of the host `one`, and returns the function that ends it. */
-type Outages = Readonly<Record<string, (hosts: Hosts, one: number, other: number, random: Random) => () => void>>
+type Faults = Readonly<Record<string, (hosts: Hosts, one: number, other: number, random: Random) => () => void>>
 
-const OUTAGES: Outages = {
+const OUTAGES = {
   'gets nothing through': (hosts, one) => {
     hosts.block(one, true)
     return () => hosts.block(one, false)
@@ -39,9 +39,9 @@ const OUTAGES: Outages = {
   'has no route to one host': (hosts, one, other) => hosts.reject(one, other, 'EHOSTUNREACH'),
   'may not reach one host': (hosts, one, other) => hosts.reject(one, other, 'EACCES'),
   'has no route to the launcher': (hosts, one) => hosts.reject(one, LAUNCHER, 'EHOSTUNREACH'),
-}
+} satisfies Faults
 
-const RESETS: Outages = {
+const RESETS = {
   'loses one connection': (hosts, one, _other, random) => {
     hosts.reset(one, (all) => (all.length === 0 ? [] : [random.pick(all)]))
     return () => {}
@@ -50,23 +50,56 @@ const RESETS: Outages = {
     hosts.reset(one, (all) => all)
     return () => {}
   },
-}
+} satisfies Faults
+
+const FAULTS = { ...OUTAGES, ...RESETS }
 
 /** A job outlasts the harmless ones. Their lengths are in milliseconds, and the lease is in seconds. */
-const HARMLESS = { outages: OUTAGES, lengths: [300, 1200, 3500], lease: undefined }
-const HARMFUL = { outages: { ...OUTAGES, ...RESETS }, lengths: [700, 900, 1100, 1500, 2500, 4000, 9000], lease: 1 }
+const HARMLESS = { faults: OUTAGES, lengths: [300, 1200, 3500], lease: undefined }
+const HARMFUL = { faults: FAULTS, lengths: [700, 900, 1100, 1500, 2500, 4000, 9000], lease: 1 }
 
-/** A job that has lost a host says so. Its ranks never had a wrong result. */
-function hasReportedLoss({ stderr }: RigJob, code: number | null): boolean {
-  return (code === 69 || code === 70) && /^ {2}next: /m.test(stderr) && !stderr.includes('AssertionError')
+interface Outage {
+  readonly fault: keyof typeof FAULTS
+  /** The number of the host that has the fault. */
+  readonly one: number
+  /** The host that it cannot reach, if the fault concerns a pair. */
+  readonly other: number
+  /** Milliseconds since the program has begun, or since the outage before has ended. */
+  readonly after: number
+  readonly length: number
 }
 
-/** Returns what went wrong, or undefined. */
-export async function runOutageOn(hosts: Hosts, seed: number): Promise<string | undefined> {
+export interface Scenario {
+  /** Decides what the program does. */
+  readonly seed: number
+  readonly kind: Kind
+  /** Of each host. */
+  readonly slots: number
+  readonly transport: 'auto' | 'zmq'
+  /** In seconds. With the default lease, nobody may notice the outages. */
+  readonly lease?: number | undefined
+  readonly outages: readonly Outage[]
+}
+
+function scenarioOf(seed: number): Scenario {
   const random = new Random(seed)
-  const { outages, lengths, lease } = seed % 2 === 0 ? HARMLESS : HARMFUL
+  const { faults, lengths, lease } = seed % 2 === 0 ? HARMLESS : HARMFUL
   const kind = random.pick<Kind>(['job', 'job', 'job with saved state', 'pool', 'pool', 'session'])
-  const [slots, transport] = [random.pick([1, 1, 2]), random.pick(['auto', 'auto', 'zmq'])]
+  const [slots, transport] = [random.pick([1, 1, 2]), random.pick(['auto', 'auto', 'zmq'] as const)]
+  const outages = Array.from({ length: lease === undefined ? 1 : random.pick([1, 2]) }, (): Outage => {
+    const fault = random.pick(Object.keys(faults)) as Outage['fault']
+    const [one, after, length] = [1 + random.below(3), random.below(BEGINNING), random.pick(lengths)]
+    return { fault, one, other: ((one + random.below(2)) % 3) + 1, after, length }
+  })
+  return { seed, kind, slots, transport, lease, outages }
+}
+
+/** Runs the program of the scenario once, under these outages. Returns what went wrong, or how the program has ended. */
+async function runOnce(
+  hosts: Hosts,
+  { seed, kind, slots, transport, lease }: Scenario,
+  outages: readonly Outage[],
+): Promise<'has finished' | 'has reported a loss' | Error> {
   const { sshArguments } = hosts
   const directory = join(hosts.directory, `state-${seed}`)
   const settings = { hosts: `h1:${slots},h2:${slots},h3:${slots}`, sshArguments, transport, lease, directory }
@@ -76,36 +109,49 @@ export async function runOutageOn(hosts: Hosts, seed: number): Promise<string | 
   const [starter, speakers] = kind.startsWith('job') ? [zmpirun(...options), 3 * slots] : [[process.execPath], 1]
   const words = ['timeout', TIME_LIMIT, ...starter, PROGRAM, String(seed), kind, JSON.stringify(settings)]
   const job = new RigJob(hosts, words, {})
-  const story = [`a ${kind} on ${settings.hosts} by ${transport}`]
   // A program that ends before that is judged below.
   await job.until('begun', speakers).catch(() => {})
-  for (let left = lease === undefined ? 1 : random.pick([1, 2]); left > 0; left--) {
-    const [name, begin] = random.pick(Object.entries(outages))
-    const [one, moment, length] = [1 + random.below(3), random.below(BEGINNING), random.pick(lengths)]
-    const other = ((one + random.below(2)) % 3) + 1
-    story.push(`after ${moment} ms, h${one} ${name} for ${length} ms`)
-    await pause(moment)
-    const end = begin(hosts, one, other, random)
+  const random = new Random(seed)
+  for (const { fault, one, other, after, length } of outages) {
+    await pause(after)
+    const end = FAULTS[fault](hosts, one, other, random)
     await pause(length)
     end()
   }
   job.child.stdin?.on('error', () => {}).end()
   const code = await job.ended
   const left = await hosts.leftovers(30)
-  const hasFinished = code === 0 && (job.stdout.match(/well$/gm)?.length ?? 0) >= speakers
-  const isWell = lease === undefined ? hasFinished && job.stderr === '' : hasFinished || hasReportedLoss(job, code)
-  if (isWell && left.length === 0) return undefined
-  return [`${story.join('; ')}: status ${code}`, job.stderr, ...left.map((line) => `left: ${line}`)].join('\n')
+  const { stdout, stderr } = job
+  // A restart would hide a wrong result.
+  if (left.length === 0 && !stderr.includes('AssertionError')) {
+    const hasFinished = code === 0 && (stdout.match(/well$/gm)?.length ?? 0) >= speakers
+    if (hasFinished && (lease !== undefined || stderr === '')) return 'has finished'
+    const mayLose = lease !== undefined && outages.length > 0
+    if (mayLose && (code === 69 || code === 70) && /^ {2}next: /m.test(stderr)) return 'has reported a loss'
+  }
+  const when = outages.length === 0 ? ' after a new start' : ''
+  return new Error([`status ${code}${when}`, stderr, ...left.map((line) => `left: ${line}`)].join('\n'))
 }
 
-/** The same on hosts of its own. */
+/** Returns what went wrong, or undefined. */
+export async function runScenario(hosts: Hosts, scenario: Scenario): Promise<string | undefined> {
+  const { kind, slots, transport, outages } = scenario
+  let end = await runOnce(hosts, scenario, outages)
+  // Only a job that finishes checks its state.
+  if (end === 'has reported a loss' && kind === 'job with saved state') end = await runOnce(hosts, scenario, [])
+  if (typeof end === 'string') return undefined
+  const story = outages.map(({ fault, one, after, length }) => `after ${after} ms, h${one} ${fault} for ${length} ms`)
+  return `${[`a ${kind} on ${slots} slots of each host by ${transport}`, ...story].join('; ')}: ${end.message}`
+}
+
+/** Runs the scenario of the seed on hosts of its own. */
 export async function runOutage(seed: number): Promise<string | undefined> {
   const reason = whyNoHosts()
   if (reason !== undefined) throw new Error(`--over outages needs three hosts on this machine, but ${reason}`)
   const hosts = new Hosts()
   try {
     await hosts.start()
-    return await runOutageOn(hosts, seed)
+    return await runScenario(hosts, scenarioOf(seed))
   } finally {
     hosts.stop()
   }
