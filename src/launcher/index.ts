@@ -16,7 +16,7 @@ import { MAXIMUM_RANKS, UsageError, withSettings } from './option-table.ts'
 import { OptionValues, readJobOptions, type Application, type LaunchOptions } from './options.ts'
 import { processTargets, type OutputTargets } from './output.ts'
 import { planJob } from './plan.ts'
-import { jobError } from './report.ts'
+import { describeFailure, jobError } from './report.ts'
 
 export type { RankStatistics, SlowPlace, Statistics } from '../insight/statistics.ts'
 export type { RankResult } from './ending.ts'
@@ -116,7 +116,9 @@ export function planPool(settings: LaunchSettings): PoolJobs {
 
 interface LaunchEnd extends LaunchResult {
   /** Why the job has failed. */
-  readonly error?: MpiError | undefined
+  readonly error?: MpiError
+  /** The same without the details and the next step, which the report of the job has. */
+  readonly summary?: string
 }
 
 type Prepared = Pick<LaunchRequest, 'options' | 'plan' | 'servers' | 'hasLock'>
@@ -178,7 +180,9 @@ async function run(settings: LaunchSettings, prepared: Prepared): Promise<Launch
     })
     signal.throwIfAborted()
     const result = { exitCode, stdout: stdout.text(exitCode), stderr: stderr.text(exitCode), ranks }
-    if (servers !== undefined) return { ...result, error: failure && jobError(failure, lastLines) }
+    if (servers !== undefined && failure !== undefined)
+      return { ...result, error: jobError(failure, lastLines), summary: describeFailure(failure, lastLines) }
+    if (servers !== undefined) return result
     return insight === undefined ? result : { ...result, statistics: insight.statistics() }
   } catch (error) {
     return rethrow(error)

@@ -15,7 +15,7 @@ import { RankRecord, exitStatus, settle, unsentOf, type FailureCause, type RankR
 import { JobRuns, Looks } from './looks.ts'
 import type { LaunchOptions } from './options.ts'
 import type { BrokenOutput, Output } from './output.ts'
-import { describeDeath, describeEnd, jobError, nameRank } from './report.ts'
+import { describeDeath, describeEnd, describeFailure, nameRank } from './report.ts'
 import { leftoversWarning, unawaitedWarnings, type Speaker } from './report.ts'
 import { Roster } from './roster.ts'
 import { StdinForwarder } from './stdin.ts'
@@ -518,7 +518,7 @@ export class Job {
     const { first } = this.#failure
     // After a failure of the job, `end` would only name the launcher's own signal.
     if (first !== undefined && first.kind !== 'interrupted')
-      onLost?.(rank, `ended with its job (${jobError(first).message})`)
+      onLost?.(rank, `ended with its job (${describeFailure(first)})`)
     else onLost?.(rank, record.isLocal || reason !== undefined ? detail : `${detail} on ${host}`)
     this.#leave(rank)
   }

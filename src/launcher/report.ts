@@ -102,14 +102,29 @@ export function otherErrors(first: FailureFacts['lastWords'], others: readonly R
   )
 }
 
-/** The error by which a program learns that its job has failed. @param lines the last ones of the rank that has failed */
+/** The facts of a failure that is reported without its rank's process. */
+function bareFacts(failure: FailureCause): FailureFacts {
+  return { failure, rank: undefined, lastWords: { lines: [], alreadyShown: true }, others: 0, activity: [] }
+}
+
+/** Says in one line what has ended a job, for those who also get its report. @param lines the last ones of the rank that has failed */
+export function describeFailure(failure: FailureCause, lines: readonly string[] = []): string {
+  if (failure.kind === 'deadlock') return failure.lines.join('; ')
+  const [what] = explain(bareFacts(failure), lines)
+  return `${'rank' in failure ? `rank ${failure.rank} ` : ''}${what.replace(/(?:; the ranks)?:$/, '')}`
+}
+
+/** The error by which a program learns that its job has failed. It has the details and the next step, because the report may be hidden. */
 export function jobError(failure: FailureCause, lines: readonly string[] = []): MpiError {
-  const lastWords = { lines: [], alreadyShown: true }
-  const [what] = explain({ failure, rank: undefined, lastWords, others: 0, activity: [] }, lines)
-  const code =
-    failure.kind === 'deadlock' ? 'ERR_DEADLOCK' : failure.kind === 'timeout' ? 'ERR_TIMEOUT' : 'ERR_RANK_FAILED'
-  if ('rank' in failure) return new MpiError(code, `rank ${failure.rank} ${what}`, { rank: failure.rank })
-  return new MpiError(code, 'lines' in failure ? failure.lines.join('; ') : what)
+  const { kind } = failure
+  const [, next, details = []] = explain(bareFacts(failure), lines)
+  let message = describeFailure(failure, lines)
+  if (kind !== 'deadlock' && details.length > 0)
+    message += `: ${details.map((line) => line.replace(/^\| /, '')).join('; ')}`
+  // The advice after these would name the command of the rank, which is zmpi's own.
+  if (kind !== 'process' && kind !== 'unstartable' && next !== '') message += `; next: ${withSettings(next)}`
+  const code = kind === 'deadlock' ? 'ERR_DEADLOCK' : kind === 'timeout' ? 'ERR_TIMEOUT' : 'ERR_RANK_FAILED'
+  return new MpiError(code, message, 'rank' in failure ? { rank: failure.rank } : {})
 }
 
 export function nameRank({ rank, host, pid }: Pick<RankRecord, 'rank' | 'host' | 'pid'>): string {
@@ -245,7 +260,7 @@ function explain(
     case 'timeout':
       return [
         `the time limit of ${failure.seconds} s is over; the ranks:`,
-        'raise --timeout, or see what these ranks wait for',
+        'raise --timeout, or see what the ranks wait for',
       ]
     case 'saving':
       return [

@@ -377,7 +377,11 @@ class RankPool {
         }
       }
       this.#jobs.add(job)
-      job.then(({ error }) => over(endOf(error?.message ?? `did ${this.file} throw?`, error)), over)
+      job.then(({ error, summary }) => {
+        // The pool only prints why a rank cannot be replaced, below the report of that job.
+        const how = replaced === undefined ? error?.message : summary
+        over(endOf(how ?? `did ${this.file} throw?`, error))
+      }, over)
     })
     const time = replaced === undefined ? 0 : Math.max(LOADING, PATIENCE * this.#startTime)
     const late = (): void =>

@@ -2,6 +2,8 @@ import { chmodSync, copyFileSync, mkdirSync, readFileSync, writeFileSync } from 
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { expect } from 'chai'
+import { startPool, type PoolSettings } from 'zmpi/pool'
+import { startSession } from 'zmpi/session'
 import { describeRig, program } from './rig.ts'
 
 describeRig('a host that cannot be used', (rig) => {
@@ -91,13 +93,24 @@ describeRig('a host that cannot be used', (rig) => {
   })
 
   it('is told together with the others that cannot', async () => {
-    const job = rig.run(['-H', 'h1,nowhere,refused', RING])
+    const job = rig.run(['-H', 'h1,refused,nowhere', RING])
     expect(await job.ended).to.equal(69)
-    expect(job.stderr)
-      .to.match(/^zmpirun: these hosts could not be used:\n/)
-      .and.match(/^ {2}host nowhere could not be used: its name is not known here$/m)
-      .and.match(/^ {2}host refused could not be used: .*Connection refused$/m)
+    const [heading, first, second] = job.stderr.split('\n')
+    expect(heading).to.equal('zmpirun: these hosts could not be used:')
+    expect(first).to.match(/^ {2}host refused could not be used: .*Connection refused$/)
+    expect(second).to.equal('  host nowhere could not be used: its name is not known here')
   })
+
+  for (const [what, start] of [
+    ['pool', (settings: PoolSettings) => startPool(RING, settings)],
+    ['session', startSession],
+  ] as const)
+    it(`is named with its cause and a next step by the error of a ${what}, whose output nobody sees`, async () => {
+      const settings = { hosts: 'nowhere,refused', sshArguments: rig.hosts.sshArguments, output: 'capture' } as const
+      expect(String(await start(settings).catch((error: unknown) => error))).to.match(
+        /host nowhere .*not known here; host refused .*Connection refused; next: correct the name/,
+      )
+    })
 
   it('is told when its login never comes to an end', async () => {
     const hanging = script(

@@ -24,7 +24,7 @@ import { Output } from '../output.ts'
 import { anyPort, hostOf } from '../remote/addresses.ts'
 import { AgentConnections, type Listener } from '../remote/connection.ts'
 import { RemoteHost } from '../remote/remote-host.ts'
-import { describeEnd, failureBlock, jobError, wordsOfUncaught } from '../report.ts'
+import { describeEnd, describeFailure, failureBlock, wordsOfUncaught } from '../report.ts'
 import type { Rendezvous } from './rendezvous.ts'
 
 /** Milliseconds in which ranks that come too late are told why there is no job. */
@@ -220,7 +220,7 @@ export class Coordinator {
   #explainEnd(remaining: ReadonlySet<number>): boolean {
     const failure = this.#running?.failure
     if (failure === undefined) return false
-    const cause = jobError(failure).message.replace(/:$/, '')
+    const cause = describeFailure(failure)
     const home = this.#registration.get(0)?.host
     const told = new Set([home?.id])
     for (const rank of remaining) {

@@ -273,9 +273,12 @@ export class Fleet implements Agent {
     }, this.#options.isBackground)
   }
 
-  /** Hosts with the same reason are told together. */
-  #fail(failures: readonly Failure[]): void {
+  /** Reports the hosts in the user's order, and those with the same reason together. */
+  #fail(unordered: readonly Failure[]): void {
     const { starter } = this.#options
+    const order = [...this.#hosts.keys()]
+    const placeOf = ({ hosts }: Failure): number => order.indexOf(nameOf(hosts[0] as Host))
+    const failures = unordered.toSorted((one, other) => placeOf(one) - placeOf(other))
     const textOf = ({ reason, words }: Failure): string => [reason, ...words].join('\n')
     const told = [...new Set(failures.map(textOf))].map((text): HostFailure => {
       const alike = failures.filter((failure) => textOf(failure) === text)

@@ -184,7 +184,7 @@ describe('failureBlock', () => {
         '  rank  host  state',
         '  0     h2    computing',
         '  99 ranks stopped',
-        '  next: raise --timeout, or see what these ranks wait for',
+        '  next: raise --timeout, or see what the ranks wait for',
         '',
       ].join('\n'),
     )
@@ -257,5 +257,17 @@ describe('otherErrors', () => {
     const printed = { ...uncaught('Error: printed', 7), alreadyShown: true }
     expect(of(first, uncaught('Error: no file 0', 3), consequence, printed)).to.deep.equal([])
     expect(of({ ...first, alreadyShown: true }, uncaught('Error: no file 0', 3))).to.deep.equal([])
+  })
+})
+
+describe('jobError', () => {
+  it('has the details and the next step of the report, with the settings for its options', () => {
+    const losses = [{ source: 0, destination: 1, messages: 3 }]
+    expect(jobError({ kind: 'silence', losses, seconds: 60 }).message).to.match(
+      /some are missing: 3 packets from rank 0 to rank 1; next: see whether the network/,
+    )
+    expect(jobError({ kind: 'timeout', seconds: 2 }).message).to.match(
+      /^the time limit of 2 s is over; next: raise --timeout, .*; here --timeout is the setting timeout$/,
+    )
   })
 })
