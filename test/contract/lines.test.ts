@@ -3,7 +3,7 @@ import { setImmediate as turn } from 'node:timers/promises'
 import type { LineTransportOptions } from '../../src/transport/lines/lines.ts'
 import { loadNative, type Native } from '../../src/transport/native.ts'
 import { Header, Kind } from '../../src/wire/header.ts'
-import { openLines, openSwitched, switchAll, type LinesNetwork } from '../support/lines.ts'
+import { changed, openLines, openSwitched, switchAll, type LinesNetwork } from '../support/lines.ts'
 import { JOB } from '../support/networks.ts'
 import { Station, transportContract } from './transport.ts'
 
@@ -16,21 +16,6 @@ transportContract('the transport with lines that are not encrypted @more', async
 ])
 
 const native = loadNative() as Native
-
-/** System calls of which some do something else. */
-function changed(
-  calls: Record<string, (call: (...values: readonly number[]) => number, ...values: number[]) => number>,
-): Native {
-  return {
-    ...native,
-    lookUp(prototype) {
-      const call = native.lookUp(prototype)
-      const [, name = ''] = /(\w+)\(/.exec(prototype) ?? []
-      const other = calls[name]
-      return other === undefined ? call : (...values) => other(call, ...values)
-    },
-  }
-}
 
 describe('lines between two ranks', () => {
   let network: LinesNetwork | undefined

@@ -59,13 +59,16 @@ export class Station implements Receiver {
     this.#changed?.()
   }
 
-  /** Sends the next packet. A body that need not outlive the call is spoilt after it. */
-  send(peer: number, bytes: number): void {
+  /**
+   * Sends the next packet. A body that need not outlive the call is spoilt after it.
+   * @param isWanted it is a piece for which the peer has asked
+   */
+  send(peer: number, bytes: number, isWanted = false): void {
     const id = this.#sent.get(peer) ?? 0
     this.#sent.set(peer, id + 1)
-    Object.assign(this.#header, { kind: Kind.data, job: JOB, source: this.rank, id, bytes })
+    Object.assign(this.#header, { kind: Kind.data, job: JOB, source: this.rank, id, bytes, peerId: Number(isWanted) })
     if (bytes === 0) return this.transport.send(peer, this.#header)
-    if (bytes > this.transport.limits(peer).eagerBytes)
+    if (isWanted || bytes > this.transport.limits(peer).eagerBytes)
       return this.transport.send(peer, this.#header, contents(id, bytes))
     const copy = contents(id, bytes).slice()
     this.transport.send(peer, this.#header, copy)

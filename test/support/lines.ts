@@ -1,7 +1,7 @@
 /** Transports with lines between all ranks, each opened for several ranks in this process. */
 import { setImmediate as turn } from 'node:timers/promises'
-import { Lines, type LineTransportOptions } from '../../src/transport/lines/lines.ts'
-import { loadNative } from '../../src/transport/native.ts'
+import { Lines, type Carrier, type LineTransportOptions } from '../../src/transport/lines/lines.ts'
+import { loadNative, type Native } from '../../src/transport/native.ts'
 import type { Receiver } from '../../src/transport/transport.ts'
 import type { Protection } from '../../src/transport/zeromq/keys.ts'
 import { createKeys } from '../../src/transport/zeromq/sockets.ts'
@@ -15,6 +15,22 @@ export interface LinesNetwork {
   readonly said: string[]
 }
 
+/** System calls of which some do something else. */
+export function changed(
+  calls: Record<string, (call: (...values: readonly number[]) => number, ...values: number[]) => number>,
+): Native {
+  const native = loadNative() as Native
+  return {
+    ...native,
+    lookUp(prototype) {
+      const call = native.lookUp(prototype)
+      const [, name = ''] = /(\w+)\(/.exec(prototype) ?? []
+      const other = calls[name]
+      return other === undefined ? call : (...values) => other(call, ...values)
+    },
+  }
+}
+
 /** Numbers packets, as endpoints do. */
 class NumberedLines extends Lines {
   readonly #next: number[] = []
@@ -26,11 +42,15 @@ class NumberedLines extends Lines {
   }
 }
 
-/** Ranks at ports of this host, which send through ZeroMQ until they switch to their lines. */
+/**
+ * Ranks at ports of this host, which send through ZeroMQ until they switch to their lines.
+ * @param openCarrier makes a stand-in for ZeroMQ
+ */
 export async function openLines(
   receivers: readonly Receiver[],
   keys: Protection = createKeys(),
   options: (rank: number) => Partial<LineTransportOptions> = () => ({}),
+  openCarrier?: (rank: number, receiver: Receiver) => Carrier,
 ): Promise<LinesNetwork> {
   const size = receivers.length
   const said: string[] = []
@@ -57,7 +77,8 @@ export async function openLines(
     const { bind, locate } = settings
     return new NumberedLines(
       settings,
-      (to) => new ZeromqTransport({ rank, size, job: JOB, bind, keys, receiver: to, locate }),
+      (to) =>
+        openCarrier?.(rank, to) ?? new ZeromqTransport({ rank, size, job: JOB, bind, keys, receiver: to, locate }),
     )
   })
   for (const transport of transports) transport.open()
