@@ -294,8 +294,10 @@ function afterBreak(reason: string, speaker: Speaker | undefined): string {
   if (reason.includes('cannot listen at ipc:')) return 'set TMPDIR to a directory on a local disk'
   if (/listen at tcp:.*(assign requested address|Address not available)/.test(reason))
     return 'see whether its host has lost that address, or the rank runs in a container with another network'
-  if (/^connection to rank \d+ on .*: connection closed$/.test(reason))
-    return 'see whether a firewall or NAT between these hosts ends connections that are open'
+  // A sender cannot tell a connection that was reset from one that was refused.
+  const [, how] = /^connection to rank \d+ on .*: connection (closed|lost)$/.exec(reason) ?? []
+  if (how !== undefined)
+    return `see whether a firewall or NAT between these hosts ends connections that are open${how === 'lost' ? ', or refuses new ones' : ''}`
   const option = speaker === 'zmpi' ? 'ZMPI_INTERFACE' : '--interface'
   return /^connection to rank \d+ on /.test(reason)
     ? `open the firewall between these hosts, or name another network that they share (${option})`

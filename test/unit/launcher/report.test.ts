@@ -175,6 +175,12 @@ describe('failureBlock', () => {
     expect(jobError(failure).message).to.equal('rank 3 could not be started: ENOENT')
   })
 
+  for (const how of ['closed', 'lost'])
+    it(`says that a firewall may have ended a connection that was ${how}`, () => {
+      const failure = { kind: 'broken', rank: 3, reason: `connection to rank 1 on h1: connection ${how}` } as const
+      expect(failureBlock({ ...WITHOUT, failure })).to.include('next: see whether a firewall or NAT')
+    })
+
   it('shows what everybody was doing', () => {
     const activity = ['rank  host  state', '0     h2    computing']
     const others = { ...WITHOUT, rank: undefined, others: 99, activity }
