@@ -184,7 +184,37 @@ describe('the calls and maps of a pool', () => {
       expect(await map).to.deep.equal([1, 2])
     })
 
-    it('also accept such a result if further items of its piece follow', async () => {
+    for (const [what, hasAnswered, outcome] of [
+      ['accept the result of a call that has arrived while the program was busy', true, 1],
+      ['end a call after a look for its result, if the program was busy', false, 'ERR_TIMEOUT'],
+    ] as const)
+      it(what, async () => {
+        const worker = addTaker()
+        const call = task.run([1], { timeout: 100 }).catch(codeOf)
+        worker.take()
+        const later = performance.now() + 1000
+        const clock = mock.method(performance, 'now', () => later)
+        mock.timers.tick(1000)
+        clock.mock.restore()
+        if (hasAnswered) worker.answer()
+        await pass(10)
+        expect(await outcomeOf(call)).to.equal(outcome)
+      })
+
+    it('leave no timer that would keep the program alive', () => {
+      mock.timers.reset()
+      const timers = (): number => process.getActiveResourcesInfo().filter((kind) => kind === 'Timeout').length
+      const worker = new FakeWorker(dealer, 'rank 0')
+      const before = timers()
+      void task.run([1], { timeout: 1000 })
+      worker.answer()
+      void task.map([1, 2], { chunkSize: 2, timeout: 1000 })
+      worker.reply({ results: [1], isLast: false })
+      worker.reply({ results: [2] })
+      expect(timers()).to.equal(before)
+    })
+
+    it('accept the result of an item that has arrived meanwhile, if further items of its piece follow', async () => {
       const worker = new FakeWorker(dealer, 'rank 0')
       const map = task.map([1, 2], { chunkSize: 2, timeout: 100 }).catch(codeOf)
       mock.timers.tick(1000)

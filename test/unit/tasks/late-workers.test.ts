@@ -196,6 +196,16 @@ describe('the dealer of a pool, after some time,', () => {
     expect(worker.isAsked).to.equal(false)
   })
 
+  it('asks a blocked worker no more once it has died', async () => {
+    const [worker] = takersOf(1) as [Taker]
+    void tasksOf(dealer).task(1)
+    await passInSteps(100)
+    dealer.died(worker, 'was killed')
+    worker.isAsked = false
+    await passInSteps(2000)
+    expect(worker.isAsked).to.equal(false)
+  })
+
   it('keeps a blocked worker that reacts within 5 s, although a call was given up', async () => {
     const { task } = tasksOf(dealer)
     const [blocked] = takersOf(1) as [Taker]

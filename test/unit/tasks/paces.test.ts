@@ -64,6 +64,22 @@ describe('the pieces of a map', () => {
     expect(dealer.state).to.deep.equal({ ready: 4, running: 0, waiting: 0, done: 1001, failed: 0 })
   })
 
+  it('still run if they were left, and the map has no further ones', async () => {
+    const worker = new FakeWorker(dealer, 'rank 0')
+    const results = tasksOf(dealer).task.map(numbers(1000))
+    while (worker.oldest?.items.includes(999) !== true) answer(worker, 0.001)
+    worker.reply({ results: worker.oldest.items.slice(0, -1) })
+    expect(worker.oldest.items).to.deep.equal([999])
+    worker.answer()
+    expect(await results).to.deep.equal(numbers(1000))
+  })
+
+  it('travel together as their chunkSize says, also if they are large', () => {
+    const worker = new FakeWorker(dealer, 'rank 0')
+    void tasksOf(dealer).task.map(Array(3).fill(new Uint8Array(2 ** 20)), { chunkSize: 3 })
+    expect(worker.oldest?.items).to.have.length(3)
+  })
+
   it('never start if they were left, and then the map is given up', async () => {
     const worker = new FakeWorker(dealer, 'rank 0')
     const controller = new AbortController()

@@ -96,19 +96,19 @@ describe('the dealer of a pool, with workers that take calls from a queue', () =
     expect(workers.filter(({ permits }) => permits > 0).map((worker) => worker.take())).to.deep.equal([5])
   })
 
-  describe('when a call comes in the moment in which a worker leaves its place', () => {
-    /** The other side acts just before or just after the next atomic exchange. */
-    function interleave(when: 'before' | 'after', act: () => unknown): void {
-      const exchange = mock.method(Atomics, 'compareExchange', (...values: [Int32Array, number, number, number]) => {
-        exchange.mock.restore()
-        if (when === 'before') act()
-        const old = Atomics.compareExchange(...values)
-        if (when === 'after') act()
-        return old
-      })
-    }
-    afterEach(() => mock.restoreAll())
+  /** The other side acts just before or just after the next atomic exchange. */
+  function interleave(when: 'before' | 'after', act: () => unknown): void {
+    const exchange = mock.method(Atomics, 'compareExchange', (...values: [Int32Array, number, number, number]) => {
+      exchange.mock.restore()
+      if (when === 'before') act()
+      const old = Atomics.compareExchange(...values)
+      if (when === 'after') act()
+      return old
+    })
+  }
+  afterEach(() => mock.restoreAll())
 
+  describe('when a call comes in the moment in which a worker leaves its place', () => {
     for (const when of ['before', 'after'] as const)
       it(`begins the call if it comes just ${when} the worker notes its free place`, () => {
         const { task } = tasksOf(dealer)
@@ -129,6 +129,49 @@ describe('the dealer of a pool, with workers that take calls from a queue', () =
       void task(2)
       expect([worker.permits, worker.take()]).to.deep.equal([1, 2])
     })
+  })
+
+  describe('in the moment in which a worker takes a call', () => {
+    it('waits for that call before it replaces the worker', async () => {
+      const worker = taker(0)
+      const call = tasksOf(dealer).task(1)
+      interleave('before', () => dealer.ready(worker, { awaiting: [], isFull: true }))
+      worker.take()
+      expect(worker.isEnded).to.equal(false)
+      worker.answer()
+      expect([await call, worker.isEnded]).to.deep.equal([1, true])
+    })
+
+    it('does not lose the call if it has given the worker up', async () => {
+      const worker = taker(0)
+      const call = tasksOf(dealer, { retries: 1 }).task(1)
+      interleave('before', () => dealer.died(worker, 'did not react'))
+      worker.take()
+      expect(taker(1).runAll()).to.deep.equal([1])
+      expect(await call).to.equal(1)
+    })
+
+    it('frees the memory of the arguments if the worker dies before it has read them', async () => {
+      const worker = taker(0)
+      const call = tasksOf(dealer)
+        .task(new Uint8Array(2 ** 20))
+        .catch(codeOf)
+      interleave('after', () => expect.fail('the worker dies'))
+      expect(() => worker.take()).to.throw('the worker dies')
+      dealer.died(worker, 'was killed')
+      expect([await call, rooms.values.size]).to.deep.equal(['ERR_RANK_FAILED', 0])
+    })
+  })
+
+  it('sends no items to a worker that has kept its place for the next call', () => {
+    const { task } = tasksOf(dealer)
+    const worker = taker(0)
+    for (const n of [1, 2]) void task(n)
+    worker.take()
+    const deliver = worker.finish(false)
+    void task.map(['x'])
+    deliver()
+    expect(worker.permits + worker.pieces.size).to.equal(1)
   })
 
   // These two take a tenth of their limit. If each step looked at all calls or maps, they would take several times the limit.
