@@ -27,6 +27,10 @@ class Relay implements Carrier {
   /** Its packets are still on their way. */
   isHeld = false
   isListening = false
+  /** An exit would lose packets of its own. */
+  isSending = false
+  /** Packets that it has delivered since the last acknowledgement. Their sender keeps a copy of them. */
+  unacknowledged = 0
   readonly #ranks: readonly Rank[]
 
   constructor(ranks: readonly Rank[]) {
@@ -39,7 +43,18 @@ class Relay implements Carrier {
 
   poll(): void {
     if (this.isHeld) return
-    for (const { header, body } of this.inbox.splice(0)) this.receiver?.packet(header, bodyOf(body as Uint8Array))
+    for (const { header, body } of this.inbox.splice(0)) {
+      this.unacknowledged++
+      this.receiver?.packet(header, bodyOf(body as Uint8Array))
+    }
+  }
+
+  acknowledge(): void {
+    this.unacknowledged = 0
+  }
+
+  flush(): boolean {
+    return this.isSending
   }
 
   listen(active: boolean): void {
@@ -55,7 +70,6 @@ class Relay implements Carrier {
   }
 
   open(): void {}
-  acknowledge(): void {}
   drop(): void {}
   async close(): Promise<void> {}
 }
@@ -220,14 +234,32 @@ describe('a line and ZeroMQ together', () => {
     expect(one.arrivals).to.deep.equal([])
     one.isHeld = false
     await poll([one], () => one.arrivals.length >= 2)
-    one.expectFrom(0, [8, MOST_BODY + 8])
+    zero.send(1, 16)
+    // That works only if no packet is kept any more.
+    await poll([], () => one.takeDirectly(0))
+    one.expectFrom(0, [8, MOST_BODY + 8, 16])
+  })
+
+  it('acknowledge what ZeroMQ has carried, because no answer will go that way', async () => {
+    const [zero, one] = await openWithLines()
+    expect(one.relay.unacknowledged).to.equal(0)
+    zero.send(1, MOST_BODY + 8)
+    await poll([one], () => one.arrivals.length > 0)
+    expect(one.relay.unacknowledged).to.equal(0)
+  })
+
+  it('hold an exit up while ZeroMQ still sends', async () => {
+    const [zero] = await openWithLines()
+    await poll([], () => !zero.lines.flush(() => false))
+    zero.relay.isSending = true
+    expect(zero.lines.flush(() => false)).to.equal(true)
   })
 
   it('deliver what a direct receive has read too much, although no socket tells of it', async () => {
     const [zero, one, two] = await openWithLines(4)
     for (const size of [8, 16]) one.send(0, size)
     two.send(0, 8)
-    while (!zero.takeDirectly(1)) await turn()
+    await poll([], () => zero.takeDirectly(1))
     zero.takeDirectly(2)
     await poll([zero], () => zero.arrivals.length >= 3)
     zero.expectFrom(1, [8, 16])
@@ -328,6 +360,12 @@ describe('the end of a peer with a line', () => {
       { peer: 0, reason: 'its line is broken: a record was changed on its way', after: 0 },
     ])
     expect(one.isGarbled).to.equal(true)
+  })
+
+  it('is a garbled one if ZeroMQ says so', async () => {
+    const [, one] = await openWithLines()
+    one.relay.receiver?.lost(0, '5 frames in a message', true)
+    expect([one.losses[0]?.reason, one.isGarbled]).to.deep.equal(['5 frames in a message', true])
   })
 
   it('frees the socket of the line, and leaves the other lines working', async () => {
