@@ -65,7 +65,8 @@ export interface Transport {
   send(peer: number, header: Header, body?: ArrayBufferView): void
   /**
    * Delivers what has already arrived, without a turn of the event loop. So sockets of `node:net` cannot serve a transport. The call
-   * is cheap if nothing has arrived. While listening, the transport may deliver in the next turn instead.
+   * is cheap if nothing has arrived. While listening, the transport may deliver in the next turn instead. It also sends the packets that
+   * would leave with the next microtask.
    */
   poll(): void
   /**

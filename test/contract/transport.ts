@@ -175,6 +175,13 @@ export function transportContract(name: string, open: Open): void {
       for (const station of all) for (const peer of all) if (peer !== station) station.expectFrom(peer.rank, sizes)
     })
 
+    it('keeps apart bursts to two peers that follow each other at once', async () => {
+      const [zero, ...others] = await start(3)
+      for (const peer of [1, 2, 1, 2]) for (let count = 0; count < 10; count++) zero.send(peer, 8 * peer)
+      await Promise.all(others.map((peer) => peer.until(() => peer.arrivals.length >= 20)))
+      for (const peer of others) peer.expectFrom(0, Array<number>(20).fill(8 * peer.rank))
+    })
+
     it('lets the receiver answer from within a delivery', async () => {
       const [zero, one] = await start(2)
       const rounds = 200
@@ -252,6 +259,16 @@ export function transportContract(name: string, open: Open): void {
       expect(one.arrivals).to.have.length(before)
     })
 
+    it('sends the end of a burst inside poll, although no microtask runs', async () => {
+      const [zero, one] = await start(2)
+      await acquaint(zero, one)
+      for (let count = 0; count < 10; count++) zero.send(1, 8)
+      const deadline = performance.now() + 20_000
+      while (one.arrivals.length <= 10 && performance.now() < deadline)
+        for (const { transport } of [zero, one]) transport.poll()
+      one.expectFrom(0, Array<number>(11).fill(8))
+    })
+
     it('tells once that a peer has closed, after its last packet', async () => {
       const [zero, one] = await start(2)
       await acquaint(zero, one)
@@ -280,6 +297,18 @@ export function transportContract(name: string, open: Open): void {
       await zero.until(() => zero.from(2).length === 1)
       expect(zero.from(1)).to.have.length(1)
       expect(zero.losses).to.deep.equal([])
+    })
+
+    it('delivers nothing more of a burst if the receiver drops its sender within a delivery', async () => {
+      const [zero, one, two] = await start(3)
+      for (let count = 0; count < 20; count++) one.send(0, 8)
+      zero.reaction = ({ id }) => {
+        if (id !== 10) return
+        zero.transport.drop(1)
+        two?.send(0, 8)
+      }
+      await zero.until(() => zero.from(2).length === 1)
+      expect(zero.from(1)).to.have.length(11)
     })
 
     it('can be closed twice, and ignores what is called afterwards', async () => {

@@ -206,7 +206,9 @@ export class Lines implements Transport {
     this.#passed(pair, header)
   }
 
+  /** The program may poll in a loop in which no microtask runs. So packets that wait for one leave now. */
   poll(): void {
+    this.#services?.batched?.push()
     this.#polls = -1
     if (this.#reading.size === 0) this.#carrier.poll()
     else this.#poll()
