@@ -33,6 +33,45 @@ after(() => {
 transportContract('the ZeroMQ transport by ipc', overIpc)
 transportContract('the ZeroMQ transport by tcp', (receivers) => openZeromq(receivers, () => 'tcp://127.0.0.1:*'))
 
+describe('a payload over ZeroMQ of which only a part is copied at a time', () => {
+  const SIZES = [8, 8 << 20, 8 << 20, 8 << 20, 8 << 20, 8]
+  let [zero, one] = [new Station(0), new Station(1)]
+
+  beforeEach(async () => {
+    ;[zero, one] = [new Station(0), new Station(1)]
+    ;[zero.transport, one.transport] = (await overIpc([zero, one])) as [ZeromqTransport, ZeromqTransport]
+    await zero.transport.reached?.(1)
+    for (const size of SIZES) zero.send(1, size, size > 8)
+    await turn()
+    expect(zero.transport.queued(1)).to.equal(3)
+  })
+  afterEach(() => Promise.all([zero.transport.close(), one.transport.close()]))
+
+  const ways: Readonly<Record<string, () => unknown>> = {
+    'reads the acknowledgements': () => zero.transport.listen(true),
+    'has stopped listening': () => zero.transport.listen(false),
+    exits: () => zero.transport.flush?.(() => false),
+  }
+  for (const [what, goOn] of Object.entries(ways))
+    it(`arrives whole, and before later packets, if its sender ${what}`, async () => {
+      goOn()
+      await one.until(() => one.arrivals.length >= SIZES.length)
+      one.expectFrom(0, SIZES)
+    })
+
+  it('is withdrawn if the program transfers its array meanwhile', async () => {
+    const piece = new Uint8Array(8 << 20)
+    const fields = { kind: Kind.data, job: JOB, source: 0, peerId: 1, bytes: piece.length }
+    zero.transport.send(1, Object.assign(new Header(), fields), piece)
+    structuredClone(piece.buffer, { transfer: [piece.buffer] })
+    let last = 0
+    one.reaction = ({ kind }) => (last = kind)
+    zero.transport.listen(true)
+    await one.until(() => one.arrivals.length > SIZES.length || one.losses.length > 0)
+    expect([last, one.losses]).to.deep.equal([Kind.refuse, []])
+  })
+})
+
 describe('ZeromqTransport in a process of its own', () => {
   let place = ''
   let station = new Station(0)
