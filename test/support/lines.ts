@@ -5,9 +5,8 @@ import { loadNative, type Native } from '../../src/transport/native.ts'
 import type { Receiver } from '../../src/transport/transport.ts'
 import type { Protection } from '../../src/transport/zeromq/keys.ts'
 import { createKeys } from '../../src/transport/zeromq/sockets.ts'
-import { ZeromqTransport } from '../../src/transport/zeromq/zeromq.ts'
 import { Header, Kind } from '../../src/wire/header.ts'
-import { JOB } from './networks.ts'
+import { JOB, partsOfLines } from './networks.ts'
 
 export interface LinesNetwork {
   readonly transports: readonly Lines[]
@@ -52,34 +51,18 @@ export async function openLines(
   options: (rank: number) => Partial<LineTransportOptions> = () => ({}),
   openCarrier?: (rank: number, receiver: Receiver) => Carrier,
 ): Promise<LinesNetwork> {
-  const size = receivers.length
   const said: string[] = []
+  const locate = async (peer: number): Promise<string> => transports[peer]?.address ?? ''
   const transports: Lines[] = receivers.map((receiver, rank) => {
-    const settings: LineTransportOptions = {
-      rank,
-      job: JOB,
-      bind: 'tcp://127.0.0.1:*',
-      isEncrypted: keys !== 'none',
-      receiver: {
-        packet: (header, body) => {
-          if (header.kind !== Kind.credit) receiver.packet(header, body)
-        },
-        lost: (peer, reason, isGarbled) => receiver.lost(peer, reason, isGarbled),
+    const withoutCredits: Receiver = {
+      packet: (header, body) => {
+        if (header.kind !== Kind.credit) receiver.packet(header, body)
       },
-      locate: async (peer) => transports[peer]?.address ?? '',
-      native: loadNative(),
-      waiting: undefined,
-      spin: 200,
-      oversubscribed: false,
-      say: (text) => said.push(text),
-      ...options(rank),
+      lost: (peer, reason, isGarbled) => receiver.lost(peer, reason, isGarbled),
     }
-    const { bind, locate } = settings
-    return new NumberedLines(
-      settings,
-      (to) =>
-        openCarrier?.(rank, to) ?? new ZeromqTransport({ rank, size, job: JOB, bind, keys, receiver: to, locate }),
-    )
+    const [usual, openZeromq] = partsOfLines({ rank, size: receivers.length, keys, receiver: withoutCredits, locate })
+    const settings = { ...usual, say: (text: string) => said.push(text), ...options(rank) }
+    return new NumberedLines(settings, (to) => openCarrier?.(rank, to) ?? openZeromq(to))
   })
   for (const transport of transports) transport.open()
   return { transports, said }

@@ -2,11 +2,16 @@
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { setImmediate as turn } from 'node:timers/promises'
 import { MemoryNetwork, type MemorySettings } from './memory-network.ts'
+import { Lines, type LineTransportOptions, type OpenCarrier } from '../../src/transport/lines/lines.ts'
+import { loadNative } from '../../src/transport/native.ts'
 import { openSharedMemory } from '../../src/transport/shared-memory/shared-memory.ts'
 import type { Receiver, Transport } from '../../src/transport/transport.ts'
-import type { Keys } from '../../src/transport/zeromq/keys.ts'
+import type { Keys, Protection } from '../../src/transport/zeromq/keys.ts'
+import { createKeys } from '../../src/transport/zeromq/sockets.ts'
 import { ZeromqTransport } from '../../src/transport/zeromq/zeromq.ts'
+import { Header, Kind } from '../../src/wire/header.ts'
 import { makeSegment } from './segment.ts'
 
 /** The number of the job in every packet of a test. */
@@ -51,6 +56,42 @@ async function overIpc(receivers: readonly Receiver[]): Promise<Network> {
   return { transports, close: () => rmSync(directory, { recursive: true }) }
 }
 
+/** The arguments of `Lines` for a rank at a port of this host. */
+export function partsOfLines(
+  own: Pick<LineTransportOptions, 'rank' | 'receiver' | 'locate'> & {
+    readonly size: number
+    readonly keys: Protection
+  },
+): readonly [LineTransportOptions, OpenCarrier] {
+  const common = { ...own, job: JOB, bind: 'tcp://127.0.0.1:*' }
+  const polling = { native: loadNative(), waiting: undefined, spin: 200, oversubscribed: false }
+  return [
+    { ...common, ...polling, isEncrypted: own.keys !== 'none', say: () => {} },
+    (receiver) => new ZeromqTransport({ ...common, receiver }),
+  ]
+}
+
+/** All pairs have their lines from the first message on. */
+async function overLines(receivers: readonly Receiver[]): Promise<Network> {
+  const keys = createKeys()
+  const locate = async (peer: number): Promise<string> => transports[peer]?.address ?? ''
+  const transports: Lines[] = receivers.map(
+    (receiver, rank) => new Lines(...partsOfLines({ rank, size: receivers.length, keys, receiver, locate })),
+  )
+  for (const transport of transports) transport.open()
+  // This packet earns an offer. Its number comes before the first one, so its receiver drops it.
+  const fields = { kind: Kind.announce, job: JOB, id: 1, type: 1, bytes: 1 << 20, sequence: 2 ** 32 - 1 }
+  for (const [source, transport] of transports.entries()) {
+    for (let peer = source + 1; peer < transports.length; peer++)
+      transport.send(peer, Object.assign(new Header(), fields, { source }))
+    transport.listen(true)
+  }
+  while (!transports.every((from, rank) => transports.every((_, peer) => peer === rank || from.hasLine(peer))))
+    await turn()
+  for (const transport of transports) transport.listen(false)
+  return { transports, close: () => {} }
+}
+
 async function overSharedMemory(receivers: readonly Receiver[], cores = receivers.length): Promise<Network> {
   const segment = makeSegment(receivers.length, JOB)
   const neighbours = receivers.map((_, rank) => rank)
@@ -71,6 +112,7 @@ export const NETWORKS: readonly { readonly name: string; readonly open: OpenNetw
     open: overMemory({ seed: 3, eagerLimit: 4096, fragmentBytes: 65_536, direct: 'refused' }),
   },
   { name: 'ZeroMQ', open: overIpc },
+  { name: 'lines @more', open: overLines },
   { name: 'shared memory', open: (receivers) => overSharedMemory(receivers) },
   { name: 'shared memory with more ranks than cores @more', open: (receivers) => overSharedMemory(receivers, 1) },
 ]
