@@ -76,7 +76,10 @@ describe('the pieces of a map', () => {
 
   it('travel together as their chunkSize says, also if they are large', () => {
     const worker = new FakeWorker(dealer, 'rank 0')
-    void tasksOf(dealer).task.map(Array(3).fill(new Uint8Array(2 ** 20)), { chunkSize: 3 })
+    void tasksOf(dealer).task.map(
+      numbers(3).map(() => new Uint8Array(2 ** 20)),
+      { chunkSize: 3 },
+    )
     expect(worker.oldest?.items).to.have.length(3)
   })
 
