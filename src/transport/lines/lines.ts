@@ -208,6 +208,7 @@ export class Lines implements Transport {
 
   /** The program may poll in a loop in which no microtask runs. So packets that wait for one leave now. */
   poll(): void {
+    if (this.#isClosed) return
     this.#services?.batched?.push()
     this.#polls = -1
     if (this.#reading.size === 0) this.#carrier.poll()

@@ -297,6 +297,17 @@ describe('pieces that a line has no room for', () => {
       one.expectFrom(0, sizes)
     })
 
+  it('hold a close up, during which nothing is delivered any more', async () => {
+    const [zero, one] = await openWithLines()
+    sendTooMuch(zero, 1)
+    const closed = zero.lines.close()
+    one.send(0, 8)
+    zero.lines.poll()
+    zero.room = Infinity
+    await closed
+    expect(zero.arrivals).to.deep.equal([])
+  })
+
   it('hold an exit up while the system has bytes that the other side has not confirmed', async () => {
     const [zero, one] = await openWithLines()
     const sizes: number[] = []
