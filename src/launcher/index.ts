@@ -180,10 +180,9 @@ async function run(settings: LaunchSettings, prepared: Prepared): Promise<Launch
     })
     signal.throwIfAborted()
     const result = { exitCode, stdout: stdout.text(exitCode), stderr: stderr.text(exitCode), ranks }
-    if (servers !== undefined && failure !== undefined)
-      return { ...result, error: jobError(failure, lastLines), summary: describeFailure(failure, lastLines) }
-    if (servers !== undefined) return result
-    return insight === undefined ? result : { ...result, statistics: insight.statistics() }
+    if (servers === undefined) return insight === undefined ? result : { ...result, statistics: insight.statistics() }
+    if (failure === undefined) return result
+    return { ...result, error: jobError(failure, lastLines), summary: describeFailure(failure, lastLines) }
   } catch (error) {
     return rethrow(error)
   } finally {
