@@ -7,7 +7,7 @@ import { makeJob } from '../support/job.ts'
 import { NETWORKS, type OpenNetwork } from '../support/networks.ts'
 import { ranks } from '../support/oracle.ts'
 
-const CHOSEN = ['memory', 'ZeroMQ', 'shared memory']
+const CHOSEN = ['memory', 'ZeroMQ', 'shared memory', 'two hosts @more']
 
 /** More rounds than ranks make before they use shared memory. */
 async function inRounds(open: OpenNetwork, size: number, check: (comm: Communicator) => Promise<void>): Promise<void> {

@@ -17,7 +17,7 @@ const CALLS = 24
 const LENGTHS = [1, 31, 33, 255, 257, 2049, 4097, 16_385, 70_000]
 const LONG = { length: 300_001, sizes: [2, 3, 5, 8] }
 
-const CHOSEN = ['memory', 'ZeroMQ', 'shared memory']
+const CHOSEN = ['memory', 'ZeroMQ', 'shared memory', 'two hosts @more']
 
 type Floats = Float64Array | Float32Array
 

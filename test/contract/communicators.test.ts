@@ -257,7 +257,7 @@ for (const { name, open } of NETWORKS.filter((network) => !network.name.includes
 
     it('splitByHost joins the ranks of one host', async () => {
       const results = await onRanks(3, async (comm) => (await comm.splitByHost()).size)
-      expect(results).to.deep.equal([3, 3, 3])
+      expect(results).to.deep.equal(name.startsWith('two hosts') ? [2, 1, 2] : [3, 3, 3])
     })
 
     it('a cartesian shift feeds sendReceive, with nothing beyond the edges', async () => {

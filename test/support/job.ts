@@ -68,7 +68,7 @@ export async function makeJob(size: number, open: OpenNetwork, options: JobOptio
           },
           contexts: new ContextIds(endpoint.rank, size),
           algorithms: options.algorithms,
-          hosts: options.hosts,
+          hosts: options.hosts ?? network.hosts,
           name: (context, name) => void names[endpoint.rank]?.set(context, name),
           forget: (context) => void names[endpoint.rank]?.delete(context),
           abort: (code) => {

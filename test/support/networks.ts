@@ -5,6 +5,7 @@ import { join } from 'node:path'
 import { setImmediate as turn } from 'node:timers/promises'
 import { MemoryNetwork, type MemorySettings } from './memory-network.ts'
 import { Lines, type LineTransportOptions, type OpenCarrier } from '../../src/transport/lines/lines.ts'
+import { openMixed, type OpenFar } from '../../src/transport/mixed.ts'
 import { loadNative } from '../../src/transport/native.ts'
 import { openSharedMemory } from '../../src/transport/shared-memory/shared-memory.ts'
 import type { Receiver, Transport } from '../../src/transport/transport.ts'
@@ -19,6 +20,8 @@ export const JOB = 7
 
 export interface Network {
   readonly transports: readonly Transport[]
+  /** A number for the host of each rank, if there are several. */
+  readonly hosts?: readonly number[]
   /** Removes what is left when all transports are closed. */
   close(): void
 }
@@ -71,6 +74,24 @@ export function partsOfLines(
   ]
 }
 
+/** Resolves when all ranks of different hosts have their lines. A rank listens through its transport, which is or holds its `Lines`. */
+async function connectLines(
+  transports: readonly Transport[],
+  lines: readonly Lines[],
+  hostOf: (rank: number) => number,
+): Promise<void> {
+  const pairs = lines.flatMap((from, source) =>
+    lines.flatMap((_, peer) => (hostOf(source) === hostOf(peer) ? [] : { from, source, peer })),
+  )
+  // This packet earns an offer. Its number comes before the first one, so its receiver drops it.
+  const fields = { kind: Kind.announce, job: JOB, id: 1, type: 1, bytes: 1 << 20, sequence: 2 ** 32 - 1 }
+  for (const { from, source, peer } of pairs)
+    if (source < peer) from.send(peer, Object.assign(new Header(), fields, { source }))
+  for (const transport of transports) transport.listen(true)
+  while (!pairs.every(({ from, peer }) => from.hasLine(peer))) await turn()
+  for (const transport of transports) transport.listen(false)
+}
+
 /** All pairs have their lines from the first message on. */
 async function overLines(receivers: readonly Receiver[]): Promise<Network> {
   const keys = createKeys()
@@ -79,17 +100,40 @@ async function overLines(receivers: readonly Receiver[]): Promise<Network> {
     (receiver, rank) => new Lines(...partsOfLines({ rank, size: receivers.length, keys, receiver, locate })),
   )
   for (const transport of transports) transport.open()
-  // This packet earns an offer. Its number comes before the first one, so its receiver drops it.
-  const fields = { kind: Kind.announce, job: JOB, id: 1, type: 1, bytes: 1 << 20, sequence: 2 ** 32 - 1 }
-  for (const [source, transport] of transports.entries()) {
-    for (let peer = source + 1; peer < transports.length; peer++)
-      transport.send(peer, Object.assign(new Header(), fields, { source }))
-    transport.listen(true)
-  }
-  while (!transports.every((from, rank) => transports.every((_, peer) => peer === rank || from.hasLine(peer))))
-    await turn()
-  for (const transport of transports) transport.listen(false)
+  await connectLines(transports, transports, (rank) => rank)
   return { transports, close: () => {} }
+}
+
+/**
+ * Each rank waits for its shared memory and its lines together. The even ranks share the one core of their host. The odd ranks are on
+ * another host, and have a core each.
+ */
+async function overTwoHosts(receivers: readonly Receiver[]): Promise<Network> {
+  const [size, keys] = [receivers.length, createKeys()]
+  const hostOf = (rank: number): number => rank % 2
+  const hosts = [0, 1].slice(0, size).map((host) => {
+    const neighbours = [...receivers.keys()].filter((rank) => hostOf(rank) === host)
+    return { neighbours, segment: makeSegment(neighbours.length, JOB) }
+  })
+  const lines: Lines[] = []
+  const locate = async (peer: number): Promise<string> => lines[peer]?.address ?? ''
+  const transports = receivers.map((receiver, rank) => {
+    const { neighbours, segment } = hosts[hostOf(rank)] as (typeof hosts)[number]
+    const [options, openCarrier] = partsOfLines({ rank, size, keys, receiver, locate })
+    const openFar: OpenFar = (waiting) => {
+      const far = (lines[rank] = new Lines({ ...options, waiting }, openCarrier))
+      far.open()
+      return far
+    }
+    const own = { job: JOB, rank, ranks: size, neighbours, receiver, cores: hostOf(rank) === 0 ? 1 : size }
+    const transport = openMixed({ ...own, segment: segment.path, openFar, say: () => {} })
+    if (typeof transport === 'string') throw new Error(transport)
+    transport.open()
+    return transport
+  })
+  await connectLines(transports, lines, hostOf)
+  const close = (): void => hosts.forEach(({ segment }) => segment.close())
+  return { transports, hosts: [...receivers.keys()].map(hostOf), close }
 }
 
 async function overSharedMemory(receivers: readonly Receiver[], cores = receivers.length): Promise<Network> {
@@ -115,4 +159,5 @@ export const NETWORKS: readonly { readonly name: string; readonly open: OpenNetw
   { name: 'lines @more', open: overLines },
   { name: 'shared memory', open: (receivers) => overSharedMemory(receivers) },
   { name: 'shared memory with more ranks than cores @more', open: (receivers) => overSharedMemory(receivers, 1) },
+  { name: 'two hosts @more', open: overTwoHosts },
 ]
