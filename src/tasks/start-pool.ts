@@ -380,7 +380,7 @@ class RankPool {
       job.then(({ error, summary }) => {
         // The pool only prints why a rank cannot be replaced, below the report of that job.
         const how = replaced === undefined ? error?.message : summary
-        over(endOf(how ?? `did ${this.file} throw?`, error))
+        over(how === undefined ? endOf(`did ${this.file} throw?`) : new MpiError('ERR_LAUNCH', how, { cause: error }))
       }, over)
     })
     const time = replaced === undefined ? 0 : Math.max(LOADING, PATIENCE * this.#startTime)

@@ -108,7 +108,7 @@ describeRig('a host that cannot be used', (rig) => {
     it(`is named with its cause and a next step by the error of a ${what}, whose output nobody sees`, async () => {
       const settings = { hosts: 'nowhere,refused', sshArguments: rig.hosts.sshArguments, output: 'capture' } as const
       expect(String(await start(settings).catch((error: unknown) => error))).to.match(
-        /host nowhere .*not known here; host refused .*Connection refused; next: correct the name/,
+        /^MpiError: these hosts .*host nowhere .*not known here; host refused .*Connection refused; next: correct the name/,
       )
     })
 

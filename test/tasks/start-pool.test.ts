@@ -294,6 +294,13 @@ describe('a pool that a program starts', function () {
     expect(stderr).to.match(/could not be replaced, .*: the working directory .*release is gone; create it again/)
   })
 
+  it('names the next step once if a host cannot start a new rank @more', async () => {
+    const said = await untilRefusal(program('replacing.js'), 'far directory')
+    expect(said).to.match(
+      /next: create it there.*\n.*could not be replaced, .*: host one could not be .*not a directory\n/,
+    )
+  })
+
   it('takes no rank of a zmpi that was installed while it ran @more', async () => {
     const own = (path: string): string => fileURLToPath(new URL(`../../../${path}`, import.meta.url))
     const at = (path: string): string => join(directory, 'server', path)

@@ -88,6 +88,16 @@ const rules: Record<string, () => Promise<void>> = {
     await pool.tasks.next()
     rmSync(workingDirectory, { recursive: true })
   },
+
+  async 'far directory'() {
+    const workingDirectory = join(tmpdir(), 'far release')
+    mkdirSync(workingDirectory)
+    await using pool = await start({ launcher: 'local', hosts: 'one', workingDirectory })
+    rmSync(workingDirectory, { recursive: true })
+    await failsToReplace(pool)
+    // The test ends this program.
+    await pause(1e6)
+  },
 }
 
 await rules[process.argv[2] ?? '']?.()
