@@ -1,5 +1,5 @@
 import { execFile } from 'node:child_process'
-import { mkdtempSync, rmSync } from 'node:fs'
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
@@ -35,6 +35,30 @@ describe('a process that dies while it saves', () => {
         expect(again.stdout, `operation ${killAt}`).to.include(result)
       }
       expect(deaths).to.be.greaterThan(10)
+    } finally {
+      rmSync(cwd, { recursive: true })
+    }
+  })
+
+  it('loses no save with the power: each part and its name are on disk before older parts go @more', async () => {
+    const cwd = mkdtempSync(join(tmpdir(), 'zmpi-dying-'))
+    const env = { ...process.env, STATE: join(cwd, 'state'), OPERATIONS: join(cwd, 'operations') }
+    try {
+      await run(
+        process.execPath,
+        ['--require', program('notes-files.cjs'), program('resumed.mjs'), '30', 'slow', '0'],
+        { cwd, env },
+      )
+      const operations = readFileSync(env.OPERATIONS, 'utf8').replaceAll(/-[0-9a-f]{8}/g, '')
+      const expected = [
+        'write 3-0.new',
+        'fsync 3-0.new',
+        'rename 3-0.new',
+        'fsync state',
+        'write 3.complete',
+        'rm 1-0.part',
+      ]
+      expect(operations).to.include(expected.join('\n'))
     } finally {
       rmSync(cwd, { recursive: true })
     }

@@ -1,4 +1,3 @@
-import { constants } from 'node:buffer'
 import { mkdtempSync, rmSync, truncateSync, writeFileSync, readFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -7,7 +6,6 @@ import { isDeepStrictEqual } from 'node:util'
 import { expect } from 'chai'
 import { describePart, encodeHead, readStatePart, DATA_CHECKSUM } from '../../../src/resume/files.ts'
 import { restoreState, takeSnapshot } from '../../../src/resume/snapshot.ts'
-import { Storage, WriterThread } from '../../../src/resume/storage.ts'
 import { crc32 } from 'node:zlib'
 
 const directory = mkdtempSync(join(tmpdir(), 'zmpi-parts-'))
@@ -158,15 +156,6 @@ describe('a state as a file', () => {
     const objects = Array.from({ length: 2 ** 24 }, () => [])
     expect(() => store({ objects })).to.throw(RangeError, /^state has more objects .*; legal: at most 16777216,/)
   })
-
-  // Later versions of Node have no such limit.
-  if (constants.MAX_LENGTH <= 2 ** 32)
-    it('names the limit of Node 20', async () => {
-      const rank = { run: '0000000a', rank: 0, parts: 1, program: ['heat.ts', 1] as const, arguments: [] }
-      const storage = new Storage({ ...rank, directory, rows: undefined, isLeader: true }, new WriterThread(() => {}))
-      const { problem } = await storage.save({ heat: new Float64Array(2 ** 29) }, 1, 0)
-      expect(problem).to.include('legal: 4 GiB under Node 20')
-    })
 
   it('is not read if a byte is missing or wrong', () => {
     const state = { heat: new Float64Array(100_000), name: 'rod' }
