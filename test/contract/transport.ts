@@ -272,7 +272,9 @@ export function transportContract(name: string, open: Open): void {
     it('tells once that a peer has closed, after its last packet', async () => {
       const [zero, one] = await start(2)
       await acquaint(zero, one)
-      const sizes = [8, 100, 5000].filter((size) => size <= zero.transport.limits(1).fragmentBytes)
+      const few = [8, 100, 5000].filter((size) => size <= zero.transport.limits(1).fragmentBytes)
+      // More than a transport delivers in one poll.
+      const sizes = [...few, ...Array<number>(200).fill(8)]
       for (const size of sizes) one.send(0, size)
       await one.transport.close()
       await zero.until(() => zero.losses.length > 0)
