@@ -1,10 +1,11 @@
 import { constants } from 'node:buffer'
 import { randomFillSync } from 'node:crypto'
-import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
+import { mkdirSync, mkdtempSync, readdirSync, readlinkSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
-import { join } from 'node:path'
+import { basename, join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import { expect } from 'chai'
+import { readOr } from '../../../src/errors.ts'
 import { describePart, readStatePart, type Content } from '../../../src/resume/files.ts'
 import { restoreState } from '../../../src/resume/snapshot.ts'
 import { Storage, WriterThread, type StorageOptions } from '../../../src/resume/storage.ts'
@@ -118,6 +119,17 @@ describe('the part of a rank on disk', () => {
     mkdirSync(directory)
     expect((await storage.save({ sum: 2 }, 2, 0)).problem).to.equal(undefined)
     expect(restoreState(read(2))).to.deep.equal({ sum: 2 })
+  })
+
+  it('leaves no descriptor open, so a job may save for weeks', async () => {
+    const storage = open()
+    storage.hold()
+    await saveCompletely(storage, 1)
+    read(1)
+    await thread.idle
+    storage.release()
+    const targets = readdirSync('/proc/self/fd').map((fd) => readOr('', () => readlinkSync(`/proc/self/fd/${fd}`)))
+    expect(targets.filter((target) => target.includes(basename(directory)))).to.deep.equal([])
   })
 
   // Later versions of Node have no such limit.
