@@ -66,7 +66,8 @@ interface Outage {
   readonly other: number
   /** Milliseconds since the program has begun, or since the outage before has ended. */
   readonly after: number
-  readonly length: number
+  /** Milliseconds, or a text. Then the outage lasts until the program has printed that text to stderr. */
+  readonly length: number | string
 }
 
 export interface Scenario {
@@ -115,8 +116,7 @@ async function runOnce(
   for (const { fault, one, other, after, length } of outages) {
     await pause(after)
     const end = FAULTS[fault](hosts, one, other, random)
-    await pause(length)
-    end()
+    await (typeof length === 'number' ? pause(length) : job.until(length, 1, 'stderr')).finally(end)
   }
   job.child.stdin?.on('error', () => {}).end()
   const code = await job.ended
@@ -140,7 +140,10 @@ export async function runScenario(hosts: Hosts, scenario: Scenario): Promise<str
   // Only a job that finishes checks its state.
   if (end === 'has reported a loss' && kind === 'job with saved state') end = await runOnce(hosts, scenario, [])
   if (typeof end === 'string') return undefined
-  const story = outages.map(({ fault, one, after, length }) => `after ${after} ms, h${one} ${fault} for ${length} ms`)
+  const story = outages.map(({ fault, one, after, length }) => {
+    const howLong = typeof length === 'number' ? `for ${length} ms` : `until "${length}"`
+    return `after ${after} ms, h${one} ${fault} ${howLong}`
+  })
   return `${[`a ${kind} on ${slots} slots of each host by ${transport}`, ...story].join('; ')}: ${end.message}`
 }
 

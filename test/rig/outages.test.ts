@@ -25,7 +25,7 @@ const SCENARIOS: Readonly<Record<string, Scenario>> = {
     transport: 'auto',
     lease: 1,
     outages: [
-      { fault: 'gets nothing through', one: 1, other: 2, after: 300, length: 4000 },
+      { fault: 'gets nothing through', one: 1, other: 2, after: 300, length: 'could not be replaced' },
       { fault: 'loses all connections', one: 2, other: 3, after: 300, length: 700 },
     ],
   },
@@ -35,7 +35,7 @@ const SCENARIOS: Readonly<Record<string, Scenario>> = {
     slots: 1,
     transport: 'zmq',
     lease: 1,
-    outages: [{ fault: 'gets nothing through', one: 1, other: 3, after: 900, length: 2500 }],
+    outages: [{ fault: 'gets nothing through', one: 1, other: 3, after: 600, length: 'host h1 was lost' }],
   },
 }
 
