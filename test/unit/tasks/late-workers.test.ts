@@ -1,6 +1,6 @@
 /** How the dealer treats workers that do not react, and workers whose tasks were given up. */
 import { mock } from 'node:test'
-import { setImmediate } from 'node:timers/promises'
+import { setImmediate, setTimeout as pause } from 'node:timers/promises'
 import { expect } from 'chai'
 import { CallQueue } from '../../../src/tasks/call-queue.ts'
 import { Dealer } from '../../../src/tasks/dealer.ts'
@@ -194,6 +194,23 @@ describe('the dealer of a pool, after some time,', () => {
     worker.isAsked = false
     await passInSteps(10_000)
     expect(worker.isAsked).to.equal(false)
+  })
+
+  it('asks a worker again that is blocked a second time @more', async () => {
+    // Under Node 20, a mocked interval goes on after it has cleared itself.
+    mock.timers.reset()
+    const { task } = tasksOf(dealer)
+    const [worker] = takersOf(1) as [Taker]
+    const blockOnce = async (): Promise<void> => {
+      worker.isAsked = false
+      void task(1)
+      while (!worker.isAsked) await pause(5)
+      worker.runAll()
+    }
+    await blockOnce()
+    // The dealer's timer is due earlier, and ends the watch.
+    await pause(1100)
+    await blockOnce()
   })
 
   it('asks a blocked worker no more once it has died', async () => {
