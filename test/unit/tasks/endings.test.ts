@@ -184,13 +184,14 @@ describe('the calls and maps of a pool', () => {
       expect(await map).to.deep.equal([1, 2])
     })
 
-    for (const [what, hasAnswered, outcome] of [
-      ['accept the result of a call that has arrived while the program was busy', true, 1],
-      ['end a call after a look for its result, if the program was busy', false, 'ERR_TIMEOUT'],
+    for (const [what, timeout, hasAnswered, outcome] of [
+      ['accept the result of a call that has arrived while the program was busy', 100, true, 1],
+      ['accept such a result also if the dealer has not noticed the start of its call', 5, true, 1],
+      ['end a call after a look for its result, if the program was busy', 100, false, 'ERR_TIMEOUT'],
     ] as const)
       it(what, async () => {
         const worker = addTaker()
-        const call = task.run([1], { timeout: 100 }).catch(codeOf)
+        const call = task.run([1], { timeout }).catch(codeOf)
         worker.take()
         const later = performance.now() + 1000
         const clock = mock.method(performance, 'now', () => later)
@@ -417,6 +418,20 @@ describe('the calls and maps of a pool', () => {
     expect(await results.catch(String)).to.equal('RangeError: too large')
     late.answer()
     expect(progress).to.deep.equal([])
+  })
+
+  it('take no further item from an asynchronous iterator when the map was given up', async () => {
+    void new FakeWorker(dealer, 'rank 0')
+    const controller = new AbortController()
+    let taken = 0
+    const next = async (): Promise<IteratorResult<number>> => {
+      if (++taken === 2) controller.abort()
+      return { value: taken }
+    }
+    const map = task.map({ [Symbol.asyncIterator]: () => ({ next }) }, { chunkSize: 10, signal: controller.signal })
+    expect(await map.catch(codeOf)).to.equal('ERR_ABORTED')
+    await setImmediate()
+    expect(taken).to.equal(2)
   })
 
   it('end a map with the error of its generator, and one without items at once', async () => {
