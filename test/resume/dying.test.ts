@@ -40,25 +40,21 @@ describe('a process that dies while it saves', () => {
     }
   })
 
-  it('loses no save with the power: each part and its name are on disk before older parts go @more', async () => {
+  it('has a new part and its name on disk before an old part goes, in case the power fails @more', async () => {
     const cwd = mkdtempSync(join(tmpdir(), 'zmpi-dying-'))
-    const env = { ...process.env, STATE: join(cwd, 'state'), OPERATIONS: join(cwd, 'operations') }
+    const env = { ...process.env, STATE: join(cwd, 'state'), OPERATIONS: join(cwd, 'operations'), FAILS_BEHIND: '1' }
+    const words = ['--require', program('notes-files.cjs'), program('resumed.mjs')]
     try {
-      await run(
-        process.execPath,
-        ['--require', program('notes-files.cjs'), program('resumed.mjs'), '30', 'slow', '0'],
-        { cwd, env },
+      // The first run saves the versions 1 and 2, and the second one version 3.
+      for (const steps of ['1', '2'])
+        await run(process.execPath, [...words, steps, '', '1000'], { cwd, env }).catch(() => {})
+      const operations = readFileSync(env.OPERATIONS, 'utf8')
+        .replaceAll(/-[0-9a-f]{8}/g, '')
+        .replaceAll(/^rm .*\.host\n/gm, '')
+        .replaceAll('\n', ', ')
+      expect(operations).to.include(
+        'write 3-0.new, fsync 3-0.new, rename 3-0.new, fsync state, write 3.complete, rm 1-0.part',
       )
-      const operations = readFileSync(env.OPERATIONS, 'utf8').replaceAll(/-[0-9a-f]{8}/g, '')
-      const expected = [
-        'write 3-0.new',
-        'fsync 3-0.new',
-        'rename 3-0.new',
-        'fsync state',
-        'write 3.complete',
-        'rm 1-0.part',
-      ]
-      expect(operations).to.include(expected.join('\n'))
     } finally {
       rmSync(cwd, { recursive: true })
     }

@@ -1,6 +1,5 @@
 // Loaded before a program: notes in the file OPERATIONS what its worker thread does with the files of the state.
 const fs = require('node:fs')
-const { basename } = require('node:path')
 const { isMainThread } = require('node:worker_threads')
 
 if (!isMainThread) {
@@ -10,7 +9,7 @@ if (!isMainThread) {
     const own = fs[`${name}Sync`]
     fs[`${name}Sync`] = (file, ...rest) => {
       const path = typeof file === 'number' ? fs.readlinkSync(`/proc/self/fd/${file}`) : file
-      writeSync(notes, `${name.replace('File', '')} ${basename(path)}\n`)
+      writeSync(notes, `${name.replace('File', '')} ${path.split('/').at(-1)}\n`)
       return own(file, ...rest)
     }
   }
