@@ -29,6 +29,7 @@ describe('the part of a rank on disk', () => {
   async function saveCompletely(storage: Storage, version: number): Promise<void> {
     await storage.save({ version }, version, 10 * version)
     storage.complete()
+    await thread.idle
   }
 
   const read = (version: number): Content => readStatePart(join(directory, `${version}-${RUN}-0.part`)) as Content
@@ -126,7 +127,6 @@ describe('the part of a rank on disk', () => {
     storage.hold()
     await saveCompletely(storage, 1)
     read(1)
-    await thread.idle
     storage.release()
     const targets = readdirSync('/proc/self/fd').map((fd) => readOr('', () => readlinkSync(`/proc/self/fd/${fd}`)))
     expect(targets.filter((target) => target.includes(basename(directory)))).to.deep.equal([])
