@@ -375,10 +375,12 @@ export class Job {
     const patience = TIME_TO_LEARN + (hosts.size > 1 ? this.#request.options.lease * 1000 : 0)
     const decide = (): void => {
       if (ends.some(({ isRunning, farewell }) => !isRunning || farewell !== undefined)) return
-      this.#post(rank, { type: 'gone', rank: peer, how: 'failed', detail: reason, sent: undefined })
       const { host } = this.#record(peer)
       const where = host === this.#record(rank).host ? '' : ` on ${host}`
       this.#failure.declare({ kind: 'broken', rank, reason: `connection to rank ${peer}${where}: ${reason}` })
+      // If the rank heard this earlier, the report would show its reaction instead of what it was doing.
+      const gone = { type: 'gone', rank: peer, how: 'failed', detail: reason, sent: undefined } as const
+      void this.#failure.observed.then(() => this.#post(rank, gone))
     }
     this.#timers.push(setWaitLimit(decide, patience))
   }

@@ -12,6 +12,8 @@ class FakeAgent implements Agent {
   readonly events: AgentEvents
   readonly signals: NodeJS.Signals[] = []
   readonly stderr: PassThrough[] = []
+  /** The messages to ranks, as `report to 1`. */
+  readonly messages: string[] = []
   isClosed = false
 
   constructor(events: AgentEvents) {
@@ -28,6 +30,7 @@ class FakeAgent implements Agent {
 
   /** Each rank that is asked waits for a message from rank 1. */
   tell(rank: number, messages: readonly AgentMessage[]): void {
+    this.messages.push(...messages.map(({ type }) => `${type} to ${rank}`))
     for (const message of messages)
       if (message.type === 'report')
         this.events.onMessage(rank, { type: 'state', survey: message.survey, state: state([receiveFrom(1)]) })
@@ -334,5 +337,18 @@ describe('Job', () => {
     for (const rank of [0, 1]) agent.end(rank, undefined, 'SIGTERM')
     expect((await result).exitCode).to.equal(70)
     expect(told).to.include('connection to rank 0: connection lost')
+  })
+
+  it('asks a rank what it does before it tells that rank that its broken connection is the end @more', async () => {
+    const { result } = start(2, 5)
+    agent.events.onMessage(0, { type: 'running' })
+    agent.events.onMessage(1, { type: 'cut', peer: 0, reason: 'connection lost' })
+    while (!agent.messages.includes('gone to 1')) await new Promise((resolve) => setTimeout(resolve, 10))
+    expect(agent.messages.filter((text) => /^(report|gone) to 1/.test(text))).to.deep.equal([
+      'report to 1',
+      'gone to 1',
+    ])
+    for (const rank of [0, 1]) agent.end(rank, undefined, 'SIGTERM')
+    await result
   })
 })
