@@ -176,7 +176,7 @@ class Recorder {
   #spans: Batch['spans'][number][] = []
   readonly #observer: PerformanceObserver
   /** Added to `performance.now()`, this is the host's monotonic clock. */
-  readonly #offset = Number(process.hrtime.bigint()) / 1e6 - performance.now()
+  readonly #offset = clockOffset()
   /** When the program could begin: Node's own start is no work of it. */
   readonly #started = performance.now() + this.#offset
   /** Its start makes the first call leave at once: the job may be short. */
@@ -403,6 +403,11 @@ class Recorder {
     this.#sentAt = now
     this.#send(batch, isLast)
   }
+}
+
+/** The process may lose its core between the readings of both clocks. That makes a difference too small, so the largest one is right. */
+function clockOffset(): number {
+  return Math.max(...Array.from({ length: 3 }, () => Number(process.hrtime.bigint()) / 1e6 - performance.now()))
 }
 
 function isSameKind(numbers: Float64Array, one: number, other: number): boolean {

@@ -45,6 +45,12 @@ describe('--stats and --trace', () => {
       .and.to.match(/acquire at late-to-make\.mjs:13: /)
   })
 
+  it('name the late rank although another one was interrupted while it compared its clocks @more', async () => {
+    const env = { NODE_OPTIONS: `--require=${JSON.stringify(program('interrupted-clock.cjs'))}` }
+    const { stderr } = await zmpirun(['-n', '2', '--stats', program('late-to-make.mjs')], { env })
+    expect(stderr).to.match(/lock at late-to-make\.mjs:12: rank 1 comes .* late to lock/)
+  })
+
   it('name the place at which a rank waits for an item of a queue @more', async () => {
     const waits = fileURLToPath(new URL('../../../test/tasks/programs/waits-for-item.ts', import.meta.url))
     const { stderr } = await zmpirun(['-n', '2', '--stats', waits])
