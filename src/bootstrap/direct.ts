@@ -37,6 +37,7 @@ export function joinOthers(engine: Engine): Membership {
 export class DirectMembership implements Membership {
   readonly rank: number
   readonly size: number
+  readonly hasProxy = true
   readonly #engine: Engine
   readonly #control: ControlClient
   readonly #proxyPid: number

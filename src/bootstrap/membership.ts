@@ -14,6 +14,8 @@ export const EXIT_ORPHANED = 143
 export interface Membership {
   readonly rank: number
   readonly size: number
+  /** Its agent is a proxy, which the job can lose together with this rank. */
+  readonly hasProxy?: boolean
   /** The line to the agent; the same at each call. Throws MpiError `ERR_LAUNCH` when there is none. */
   control(): ControlClient
   /** Waits until this process takes part. Throws MpiError `ERR_LAUNCH` when it cannot. Called before anything is heard. */

@@ -74,6 +74,10 @@ export class DeferredSession implements Process {
     this.#session?.say(message, now)
   }
 
+  untilHeard(): Promise<void> {
+    return (this.#session ?? this.#begin()).untilHeard()
+  }
+
   ask(content: unknown, isAwaited?: boolean): Promise<unknown> {
     return (this.#session ?? this.#begin()).ask(content, isAwaited)
   }

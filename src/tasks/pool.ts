@@ -81,6 +81,8 @@ export async function pool(
   if (ranks.rank !== 0) {
     session.say({ type: 'expendable', isExpendable: true, servesPool: true }, false)
     refusal = `a task cannot start a pool: its rank serves the pool of ${names}; call the function itself, which runs here`
+    // The first task may kill this rank.
+    await session.untilHeard()
     if (typeof second !== 'function') {
       await serve(ranks, tasks)
       await finalize()

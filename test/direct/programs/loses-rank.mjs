@@ -1,4 +1,5 @@
 // A task ends its rank, and the pool runs it again on another rank.   loses-rank.mjs exit|throw|kill
+import { readFileSync } from 'node:fs'
 import { world } from 'zmpi'
 import { pool } from 'zmpi/pool'
 import { counter } from 'zmpi/shared'
@@ -14,6 +15,13 @@ async function square(number) {
     throw new Error(`nobody catches this on rank ${world.rank}`)
   })
   await new Promise(() => {})
+}
+
+// The proxy is late, as on a busy machine.
+if (process.argv[2] === 'kill' && world.rank > 0) {
+  const proxy = Number(readFileSync(`/proc/self/task/${process.pid}/children`, 'latin1'))
+  process.kill(proxy, 'SIGSTOP')
+  setTimeout(() => process.kill(proxy, 'SIGCONT'), 500)
 }
 
 const remotes = await pool({ square }, { retries: 1 })
