@@ -496,9 +496,11 @@ const rules: Record<string, () => Promise<void>> = {
       for (const entered of await Promise.all([enter(), enter(), enter()]))
         deepEqual(entered, { inside: 1, lostBy: undefined })
       await until(() => pool.state.ready === ranks)
-      const places = await Promise.all(Array.from({ length: ranks }, () => place()))
+      // One rank may take both calls.
+      const places = new Set<string>()
+      while (places.size < ranks) for (const one of await Promise.all([place(), place()])) places.add(one)
       deepEqual(
-        places.toSorted(),
+        [...places].toSorted(),
         Array.from({ length: ranks }, (_, rank) => `${rank} of ${ranks}`),
       )
     }
