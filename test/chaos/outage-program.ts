@@ -40,7 +40,8 @@ async function saveState(): Promise<void> {
   const { state, steps } = await resume(() => ({ sums: [] as number[] }), { directory: settings.directory, every: 0.2 })
   console.log('begun')
   for await (const step of steps(STEPS)) {
-    await pause(30)
+    // The job must not end before the outage has begun.
+    await (step < STEPS - 1 ? pause(30) : text(process.stdin))
     state.sums.push(await world.allreduce(step, Op.sum))
   }
   deepEqual(
