@@ -88,7 +88,9 @@ async function main(): Promise<boolean> {
   const ways = values.over.split(',').map((name) => {
     const way = WAYS.find((known) => known === name)
     if (way !== undefined) return way
-    throw new RangeError(`--over ${name}: legal are ${WAYS.join(', ')}, or one of ${Object.keys(SERIES).join(', ')}`)
+    throw new RangeError(
+      `--over ${values.over}: legal are several of ${WAYS.join(', ')}, or just one of ${Object.keys(SERIES).join(', ')}`,
+    )
   })
   if (values.program !== undefined)
     return await again(Number(values.program), ways, Number(values.repeats), values.show)
