@@ -43,6 +43,8 @@ interface DetectorOptions {
   readonly isEnding: () => boolean
   /** The program has called `process.exit(0)`, so the event loop does not turn any more. */
   readonly isExiting: () => boolean
+  /** One of the timers that keep the process alive belongs to zmpi. */
+  readonly hasOwnTimer: () => boolean
   /** Lets the process live or end with nothing but its own work. */
   readonly pause: (isPaused: boolean) => void
   readonly unreceived: () => Unreceived[]
@@ -71,7 +73,7 @@ export class BlockedDetector {
 
   /** Answers the launcher. With `exact` the event loop itself is asked whether anything else lives. */
   async answer({ survey, exact }: AgentMessage & { type: 'report' }): Promise<void> {
-    const { endpoint, isEnding, isExiting, pause, say } = this.#options
+    const { endpoint, hasOwnTimer, isEnding, isExiting, pause, say } = this.#options
     // Packets that are in shared memory already count as received.
     endpoint.look()
     const { progress } = endpoint
@@ -86,10 +88,10 @@ export class BlockedDetector {
       blocked &&= progress === endpoint.progress
     }
     if (!blocked) this.#hasClaimed = false
-    const resources = [...new Set(obviousWakeUps())]
+    const wakeUps = obviousWakeUps()
     const isWaiting = endpoint.waiting().next().done !== true
     // A script with nothing left to do goes on until what it sent is received.
-    const ends = isEnding() || (endpoint.isBusy && !isWaiting && resources.length === 0)
+    const ends = isEnding() || (endpoint.isBusy && !isWaiting && wakeUps.length === 0)
     const state: RankState = {
       phase: isExiting() ? 'exiting' : ends ? 'ending' : isWaiting ? 'waiting' : 'elsewhere',
       isFinalizing: isEnding(),
@@ -99,7 +101,7 @@ export class BlockedDetector {
       seconds: progress === this.#progress ? (performance.now() - this.#since) / 1000 : 0,
       ...snapshot(endpoint, ends),
       unreceived: this.#options.unreceived().slice(0, MOST_TOLD),
-      resources,
+      resources: awaitedByProgram(wakeUps, hasOwnTimer()),
     }
     say({ type: 'state', survey, state })
   }
@@ -187,6 +189,12 @@ async function isNothingElseAlive(pause: (isPaused: boolean) => void): Promise<b
   // Without koffi, only the use of the processor tells of background work.
   const { user, system } = process.cpuUsage(start)
   return isLoopAlive() === undefined && (user + system) / 1000 < LIMIT / 2
+}
+
+/** The kinds of resources that the program waits for. An Immediate is no wait, and zmpi polls with it. */
+function awaitedByProgram(wakeUps: readonly string[], hasOwnTimer: boolean): string[] {
+  const ownTimer = hasOwnTimer ? wakeUps.indexOf('Timeout') : -1
+  return [...new Set(wakeUps.filter((name, index) => index !== ownTimer && name !== 'Immediate'))]
 }
 
 type Waits = Pick<RankState, 'operations' | 'more' | 'packets' | 'collectives'>

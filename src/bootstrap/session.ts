@@ -334,6 +334,7 @@ export class RankSession {
         this.#requests.size > this.#changes,
       isEnding: () => this.#finished !== undefined,
       isExiting: () => this.#isExiting,
+      hasOwnTimer: () => this.#exit.isArmed,
       pause: (isPaused) => {
         if (this.#isClosed) return
         endpoint.pause(isPaused)
@@ -469,6 +470,10 @@ export class DelayedExit {
   /** @param isBusy something else keeps the process alive: this is touched when that is over */
   constructor(isBusy: () => boolean) {
     this.#isBusy = isBusy
+  }
+
+  get isArmed(): boolean {
+    return this.#isArmed
   }
 
   touch(): void {

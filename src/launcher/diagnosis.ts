@@ -568,7 +568,7 @@ function wordsFor({ what, peers }: TableRow): string {
 
 /** Names that Node has for what a program waits for. */
 const WORDS: readonly (readonly [pattern: RegExp, word: string])[] = [
-  [/^(Timeout|Immediate)$/, 'timers'],
+  [/^Timeout$/, 'timers'],
   [/Server/, 'a server'],
   [/TCP|UDP|TLS|HTTP|GetAddrInfo|DNS|Query/i, 'the network'],
   [/^Process/, 'child processes'],

@@ -175,6 +175,16 @@ describe('what everybody is doing', () => {
     expect((await run.ended).code).to.equal(0)
   })
 
+  it('names the timers of the program, and not those of zmpi @more', async () => {
+    const run = new Run(['-n', '2', program('counts.mjs')])
+    await run.until(/counts\n[^]*counts\n/)
+    run.kill('SIGQUIT')
+    const [, first, second] = await run.until(/^ {2}0\S* +\S+ +(.*?) {2}.*\n(?: {2}1 +\S+ +(.*?) {2})?/m)
+    run.kill('SIGTERM')
+    await run.ended
+    expect([first, second]).to.deep.equal(['waits for child processes, timers', 'waits for child processes'])
+  })
+
   it('comes with advice that shows the line of a rank that computes @more', async () => {
     const first = new Run(['-n', '2', program('computes.mjs')])
     await first.until(/computes\n/)

@@ -74,7 +74,7 @@ describe('stateText', () => {
   })
 
   it('tells in words what else a program waits for', () => {
-    const resources = ['Timeout', 'Immediate', 'TCPServerWrap', 'FSReqCallback', 'Strange']
+    const resources = ['Timeout', 'TCPServerWrap', 'FSReqCallback', 'Strange']
     expect(stateText(state([], { phase: 'elsewhere', resources })).what).to.equal(
       'waits for timers, a server, files, Strange',
     )
