@@ -53,8 +53,9 @@ describeRig('hosts with several addresses', (rig) => {
       rig.hosts.reset(1, (all) => all.filter((ends) => ends.includes(` ${rig.hosts.address(2)}:`)))
       expect(await job.ended, job.stderr).to.equal(70)
       // The rig resets one connection after the other. A rank says "lost" if its line ends well before the connection of ZeroMQ.
+      const how = transport === 'zmq' ? 'closed' : '(closed|lost)'
       expect(job.stderr)
-        .to.match(/connection to rank \d on h\d: connection (closed|lost)/)
+        .to.match(new RegExp(`connection to rank \\d on h\\d: connection ${how}`))
         .and.include('next: see whether a firewall or NAT between these hosts ends connections')
         .and.not.include('likely cause')
       expect(await rig.hosts.leftovers()).to.deep.equal([])
