@@ -1,4 +1,5 @@
 /** Workers for the tests of the dealer. They do nothing by themselves, so a test decides the order of all events. */
+import { mock } from 'node:test'
 import { keepPlace, takeCall } from '../../../src/tasks/call-queue.ts'
 import type { Dealer } from '../../../src/tasks/dealer.ts'
 import { createRemotes, type Remote } from '../../../src/tasks/remotes.ts'
@@ -155,6 +156,19 @@ type Task = Remote<(value: unknown) => unknown>
 
 export function tasksOf(dealer: Dealer, limits = {}): { task: Task; other: Task } {
   return createRemotes(TASKS, dealer, limits) as { task: Task; other: Task }
+}
+
+/** Mocks the timers and stops the clock. By a real clock, a short pause of this process would make a timer late, and delay a timeout. */
+export function stopTime(): void {
+  mock.timers.enable({ apis: ['setTimeout', 'setInterval'] })
+  const now = performance.now()
+  performance.now = () => now
+}
+
+export function restoreTime(): void {
+  mock.timers.reset()
+  // Its prototype has the real one.
+  Reflect.deleteProperty(performance, 'now')
 }
 
 export const codeOf = (error: unknown): unknown => (error as { readonly code?: unknown }).code

@@ -5,13 +5,13 @@ import { expect } from 'chai'
 import { CallQueue } from '../../../src/tasks/call-queue.ts'
 import { Dealer } from '../../../src/tasks/dealer.ts'
 import { FakeRooms } from './fake-rooms.ts'
-import { codeOf, FakeWorker, Taker, TASKS, tasksOf } from './fake-workers.ts'
+import { codeOf, FakeWorker, restoreTime, stopTime, Taker, TASKS, tasksOf } from './fake-workers.ts'
 
 describe('the dealer of a pool, after some time,', () => {
   let dealer = new Dealer([])
   beforeEach(() => (dealer = new Dealer([])))
-  beforeEach(() => mock.timers.enable({ apis: ['setTimeout', 'setInterval'] }))
-  afterEach(() => mock.timers.reset())
+  beforeEach(stopTime)
+  afterEach(restoreTime)
   const pass = async (milliseconds: number): Promise<void> => {
     mock.timers.tick(milliseconds)
     await setImmediate()
@@ -198,7 +198,7 @@ describe('the dealer of a pool, after some time,', () => {
 
   it('asks a worker again that is blocked a second time @more', async () => {
     // Under Node 20, a mocked interval goes on after it has cleared itself.
-    mock.timers.reset()
+    restoreTime()
     const { task } = tasksOf(dealer)
     const [worker] = takersOf(1) as [Taker]
     const blockOnce = async (): Promise<void> => {

@@ -6,7 +6,7 @@ import { CallQueue } from '../../../src/tasks/call-queue.ts'
 import { Dealer } from '../../../src/tasks/dealer.ts'
 import { cpuSecondsOf } from '../../support/cpu.ts'
 import { FakeRooms } from './fake-rooms.ts'
-import { codeOf, FakeWorker, Taker, TASKS, tasksOf } from './fake-workers.ts'
+import { codeOf, FakeWorker, restoreTime, stopTime, Taker, TASKS, tasksOf } from './fake-workers.ts'
 
 describe('the dealer of a pool, with workers that take calls from a queue', () => {
   let dealer = new Dealer([])
@@ -471,7 +471,7 @@ describe('the dealer of a pool, with workers that take calls from a queue', () =
   })
 
   it('ends a worker that has begun a given-up call without telling, and never reacts again', async () => {
-    mock.timers.enable({ apis: ['setTimeout', 'setInterval'] })
+    stopTime()
     const { task } = tasksOf(dealer)
     const worker = taker(0, 4)
     const calls = [task(1), task.run([2], { timeout: 100 })].map((call) => call.catch(String))
@@ -481,13 +481,13 @@ describe('the dealer of a pool, with workers that take calls from a queue', () =
       mock.timers.tick(milliseconds)
       await setImmediate()
     }
-    mock.timers.reset()
+    restoreTime()
     expect(worker.isEnded).to.equal(true)
     expect(await calls[1]).to.match(/timed out after 100 ms; it was running on rank 0$/)
   })
 
   it('does not end a worker that has just finished a given-up call and begun the next one', async () => {
-    mock.timers.enable({ apis: ['setTimeout'] })
+    stopTime()
     const { task } = tasksOf(dealer)
     const worker = taker(0)
     void task.run([1], { timeout: 100 }).catch(() => {})
@@ -497,7 +497,7 @@ describe('the dealer of a pool, with workers that take calls from a queue', () =
     const deliver = worker.finish(false)
     worker.take()
     mock.timers.tick(250)
-    mock.timers.reset()
+    restoreTime()
     await setImmediate()
     deliver()
     expect(worker.isEnded).to.equal(false)
