@@ -605,10 +605,13 @@ export function pointToPointSuite(name: string, start: Start): void {
       const sends = Array.from({ length: count }, (_, i) =>
         a.send(new Uint8Array(8 * 1024).fill(i), 1).then(() => resolved++),
       )
+      const listening = new AbortController()
       // One that never comes, so that the receiver listens but does not take the flood.
-      const other = b.receive(0, { tag: 1, timeout: 300 }).catch(() => {})
-      await other
-      expect(resolved).to.be.greaterThan(0)
+      void b.receive(0, { tag: 1, signal: listening.signal }).catch(() => {})
+      await sends[0]
+      // The other sends have this time to pass the limit.
+      await b.receive(0, { tag: 1, timeout: 300 }).catch(() => {})
+      listening.abort()
       expect(resolved).to.be.at.most((64 + 256) / 8)
       for (let i = 0; i < count; i++) expect((await b.receive<Uint8Array>(0))[8191]).to.equal(i)
       await Promise.all(sends)
