@@ -84,6 +84,26 @@ describe('a neighbour in shared memory', () => {
     one.expectFrom(0, FLOOD)
   })
 
+  it('is woken if it takes all packets and falls asleep while a sender that computes adds another one', async () => {
+    let readWakeUps = (): void => {}
+    const one = start(1, { ...native, watch: (fd, callback) => native.watch(fd, (readWakeUps = callback)) })
+    const zero = start(0, {
+      ...native,
+      watch: (fd) => native.watch(fd, () => {}),
+      // The sender takes memory for its overflow after it has seen that the neighbour is behind.
+      pin(bytes) {
+        one.pollAll()
+        readWakeUps()
+        return native.pin(bytes)
+      },
+    })
+    await one.fallAsleep()
+    zero.flood(1)
+    expect(one.arrivals.length).to.be.within(1, FLOOD.length - 1)
+    await one.until(() => one.arrivals.length === FLOOD.length)
+    one.expectFrom(0, FLOOD)
+  })
+
   it('wakes a sender that has waited for it, and gets what had no room', async () => {
     const zero = start(0, WITHOUT_READING)
     zero.flood(1)
