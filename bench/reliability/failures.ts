@@ -4,6 +4,7 @@
  */
 import { fileURLToPath } from 'node:url'
 import { parseArgs } from 'node:util'
+import { numberOf } from '../../test/support/long-checks.ts'
 import { Run } from '../../test/support/zmpirun.ts'
 import { median } from '../statistics.ts'
 
@@ -89,6 +90,10 @@ async function main(): Promise<boolean> {
     return true
   }
   const only = values.only.flatMap((kinds) => kinds.split(','))
+  const known: readonly string[] = [...new Set(KINDS.map(({ failure }) => failure))]
+  const unknown = only.find((name) => !known.includes(name))
+  if (unknown !== undefined) throw new RangeError(`--only is '${unknown}'; legal: ${known.join(', ')}`)
+  const repeats = numberOf('repeats', values.repeats, 'count')
   let failures = 0
   process.stdout.write(
     '| failure | told after (ms) | all gone after (ms) | jobs that left something, or ended otherwise |\n',
@@ -98,16 +103,14 @@ async function main(): Promise<boolean> {
     if (only.length > 0 && !only.includes(kind.failure)) continue
     const samples: Sample[] = []
     const problems: string[] = []
-    for (let repeat = 0; repeat < Number(values.repeats); repeat++)
+    for (let repeat = 0; repeat < repeats; repeat++)
       await measure(kind).then(
         (sample) => void samples.push(sample),
         (error: unknown) => void problems.push(String(error)),
       )
     failures += problems.length
     const [told, gone] = [samples.map((sample) => sample.told), samples.map((sample) => sample.gone)]
-    process.stdout.write(
-      `| ${kind.name} | ${figures(told)} | ${figures(gone)} | ${problems.length} of ${values.repeats} |\n`,
-    )
+    process.stdout.write(`| ${kind.name} | ${figures(told)} | ${figures(gone)} | ${problems.length} of ${repeats} |\n`)
     for (const problem of problems) process.stderr.write(`${kind.name}: ${problem}\n`)
   }
   return failures === 0

@@ -4,10 +4,11 @@
  */
 import { randomInt } from 'node:crypto'
 import { availableParallelism } from 'node:os'
+import { fileURLToPath } from 'node:url'
 import { parseArgs } from 'node:util'
 import { launch } from '../../src/launcher/index.ts'
+import { numberOf, say } from '../../test/support/long-checks.ts'
 import { Random } from '../../test/support/random.ts'
-import { fileURLToPath } from 'node:url'
 
 const USAGE = `npm run oversubscription -- [options]
 
@@ -26,14 +27,10 @@ const { values } = parseArgs({
     help: { type: 'boolean', short: 'h', default: false },
   },
 })
-const [minutes, most, seconds, seed] = [values.minutes, values.ranks, values.job, values.seed].map(Number) as [
-  number,
-  number,
-  number,
-  number,
-]
-
-const say = (line: string): void => void process.stdout.write(`${line}\n`)
+const minutes = numberOf('minutes', values.minutes, 'time')
+const most = numberOf('ranks', values.ranks, 'count')
+const seconds = numberOf('job', values.job, 'time')
+const seed = numberOf('seed', values.seed, 'whole')
 
 /** Runs jobs until the time is over. Returns whether all went well. */
 async function main(): Promise<boolean> {
@@ -66,6 +63,8 @@ async function main(): Promise<boolean> {
     `${jobs} jobs, ${(rankSeconds / 3600).toFixed(1)} hours of ranks: ` +
       `${reports} false deadlock reports, ${failures} other failures`,
   )
+  if (reports + failures > 0)
+    say(`again: npm run oversubscription -- --minutes ${minutes} --ranks ${most} --job ${seconds} --seed ${seed}`)
   return reports + failures === 0
 }
 

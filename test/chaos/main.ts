@@ -1,6 +1,7 @@
 /** `npm run chaos`: random programs against the model, for as long as asked; the first failures as small as possible. */
 import { randomInt } from 'node:crypto'
 import { parseArgs } from 'node:util'
+import { numberOf, say, startProgress } from '../support/long-checks.ts'
 import { Random } from '../support/random.ts'
 import { runCareless, runExits, runSession, runSurvivors, runThrower } from './collective-jobs.ts'
 import { runEnding } from './endings.ts'
@@ -51,8 +52,6 @@ function run(program: Program, way: Way): Promise<Report> {
   return way === 'memory' ? runOverMemory(program) : runOverProcesses(program, way)
 }
 
-const say = (line: string): void => void process.stdout.write(`${line}\n`)
-
 async function explain(program: Program, way: Way, problem: string): Promise<void> {
   say(`FAILED: ${problem}`)
   say(`again: npm run chaos -- --program ${program.seed} --over ${way} --repeats 20`)
@@ -80,11 +79,10 @@ async function main(): Promise<boolean> {
     process.stdout.write(USAGE)
     return true
   }
-  for (const name of ['minutes', 'seed', 'program', 'repeats'] as const)
-    if (!(Number(values[name] ?? 0) >= 0))
-      throw new RangeError(`--${name} ${values[name]}: legal is a number from 0 on`)
-  if (Object.hasOwn(SERIES, values.over))
-    return await runSeries(values.over as keyof typeof SERIES, Number(values.seed), Number(values.minutes))
+  const minutes = numberOf('minutes', values.minutes, 'time')
+  const seed = numberOf('seed', values.seed, 'whole')
+  const repeats = numberOf('repeats', values.repeats, 'count')
+  if (Object.hasOwn(SERIES, values.over)) return await runSeries(values.over as keyof typeof SERIES, seed, minutes)
   const ways = values.over.split(',').map((name) => {
     const way = WAYS.find((known) => known === name)
     if (way !== undefined) return way
@@ -93,8 +91,8 @@ async function main(): Promise<boolean> {
     )
   })
   if (values.program !== undefined)
-    return await again(Number(values.program), ways, Number(values.repeats), values.show)
-  return await search(Number(values.seed), ways, Number(values.minutes))
+    return await again(numberOf('program', values.program, 'whole'), ways, repeats, values.show)
+  return await search(seed, ways, minutes)
 }
 
 /** Jobs that check themselves, and what it means if they find nothing. */
@@ -114,6 +112,7 @@ const SERIES = {
 async function runSeries(name: keyof typeof SERIES, first: number, minutes: number): Promise<boolean> {
   const { runJob, success } = SERIES[name]
   const end = performance.now() + minutes * 60_000
+  const showProgress = startProgress()
   let jobs = 0
   for (let seed = first; performance.now() < end; seed++) {
     const problem = await runJob(seed)
@@ -121,7 +120,7 @@ async function runSeries(name: keyof typeof SERIES, first: number, minutes: numb
       say(`FAILED: ${problem}\nagain: npm run chaos -- --over ${name} --seed ${seed}`)
       return false
     }
-    jobs++
+    showProgress(`${++jobs} ${success}`)
   }
   say(`${jobs} ${success}`)
   return true
@@ -146,13 +145,15 @@ async function search(seed: number, ways: readonly Way[], minutes: number): Prom
   const random = new Random(seed)
   const end = performance.now() + minutes * 60_000
   const counts = new Map<Way, { programs: number; stuck: number }>(ways.map((way) => [way, { programs: 0, stuck: 0 }]))
-  let failures = 0
+  const showProgress = startProgress()
+  let [all, failures] = [0, 0]
   say(`seed ${seed}`)
   while (performance.now() < end && failures < MOST_FAILURES)
     for (const [way, count] of counts)
       for (let share = SHARES[way]; share > 0 && performance.now() < end; share--) {
         const program = programOf(random.word(), way)
         const { problem, isStuck } = await run(program, way)
+        showProgress(`${++all} programs, ${failures} failures`)
         count.programs++
         if (isStuck) count.stuck++
         if (problem === undefined) continue

@@ -1,6 +1,7 @@
 /** `npm run fuzz`: nonsense for everything that reads what others have made. */
 import { randomInt } from 'node:crypto'
 import { parseArgs } from 'node:util'
+import { numberOf, say, startProgress } from '../support/long-checks.ts'
 import { fuzz } from './fuzz.ts'
 
 const USAGE = `npm run fuzz -- [options]
@@ -14,8 +15,6 @@ const USAGE = `npm run fuzz -- [options]
 const BATCH = 20_000
 /** MiB by which the memory may differ between the first tenth and the end. */
 const MARGIN = 64
-
-const say = (line: string): void => void process.stdout.write(`${line}\n`)
 
 function memory(): number {
   globalThis.gc?.()
@@ -35,12 +34,15 @@ function main(): boolean {
     process.stdout.write(USAGE)
     return true
   }
-  const seed = Number(values.seed)
-  const [first, cases] = values.case === undefined ? [0, Number(values.cases)] : [Number(values.case), 1]
+  const seed = numberOf('seed', values.seed, 'whole')
+  const first = numberOf('case', values.case ?? '0', 'whole')
+  const cases = values.case === undefined ? numberOf('cases', values.cases, 'count') : 1
   say(`seed ${seed}`)
   const started = performance.now()
+  const showProgress = startProgress()
   let early = 0
   for (let done = 0; done < cases; done += BATCH) {
+    showProgress(`${done} cases`)
     const failure = fuzz(seed, first + done, Math.min(BATCH, cases - done))
     if (failure !== undefined) {
       say(`FAILED: case ${failure.case}, ${failure.target}: ${failure.reason}`)
@@ -51,10 +53,13 @@ function main(): boolean {
   }
   const late = memory()
   const seconds = ((performance.now() - started) / 1000).toFixed(0)
+  const isLevel = early === 0 || late - early < MARGIN
+  const outcome = isLevel ? 'nothing found' : 'FAILED: memory grows'
   say(
-    `${cases} cases in ${seconds} s, nothing found; ${early.toFixed(0)} MiB after a tenth, ${late.toFixed(0)} at the end`,
+    `${cases} cases in ${seconds} s, ${outcome}; ${early.toFixed(0)} MiB after a tenth, ${late.toFixed(0)} at the end`,
   )
-  return early === 0 || late - early < MARGIN
+  if (!isLevel) say(`again: npm run fuzz -- --seed ${seed} --cases ${cases}`)
+  return isLevel
 }
 
 process.exitCode = main() ? 0 : 1

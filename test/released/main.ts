@@ -8,6 +8,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { parseArgs } from 'node:util'
+import { say } from '../support/long-checks.ts'
 import { COMMANDS, HOSTFILES, SUM } from './command-lines.ts'
 import { compare, type Outcomes } from './outcomes.ts'
 
@@ -19,8 +20,6 @@ const USAGE = `npm run released -- [${PARTS.join('] [')}]
 
   Compares this tree with the release ${RELEASE}: the parts that you name, or all.
 `
-
-const say = (line: string): void => void process.stdout.write(`${line}\n`)
 
 function run(cwd: string, [file = '', ...words]: readonly string[], variables = {}): SpawnSyncReturns<string> {
   const env = { ...process.env, ...variables }

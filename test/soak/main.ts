@@ -17,6 +17,7 @@ import { parseArgs } from 'node:util'
 import { getHeapStatistics } from 'node:v8'
 import { isMpiError } from 'zmpi'
 import { startPool } from 'zmpi/pool'
+import { numberOf, say, startProgress } from '../support/long-checks.ts'
 import { Random } from '../support/random.ts'
 
 const USAGE = `npm run soak -- [options]
@@ -52,12 +53,11 @@ if (values.help) {
   process.stdout.write(USAGE)
   process.exit()
 }
-const minutes = Number(values.minutes)
-if (!(minutes > 0)) throw new RangeError(`--minutes ${values.minutes}: legal is a number above 0`)
-const concurrency = Number(values.concurrency)
-const random = new Random(Number(values.seed))
-const say = (line: string): void => void process.stdout.write(`${line}\n`)
-say(`${minutes} minutes, concurrency ${concurrency}, seed ${values.seed}`)
+const minutes = numberOf('minutes', values.minutes, 'time')
+const concurrency = numberOf('concurrency', values.concurrency, 'count')
+const seed = numberOf('seed', values.seed, 'whole')
+const random = new Random(seed)
+say(`${minutes} minutes, concurrency ${concurrency}, seed ${seed}`)
 
 /** The descriptors that the soak keeps from the server. */
 const taken: number[] = []
@@ -164,10 +164,14 @@ interface Sample {
 }
 
 const samples: Sample[] = []
+const showProgress = startProgress()
 const sampling = setInterval(() => {
   if (taken.length > 0) return
   const megabytes = process.memoryUsage.rss() / 2 ** 20
-  samples.push({ megabytes, descriptors: readdirSync('/proc/self/fd').length })
+  const descriptors = readdirSync('/proc/self/fd').length
+  samples.push({ megabytes, descriptors })
+  const outcome = problems.size === 0 ? 'no problem' : `FAILED: ${[...problems.keys()].join('; ')}`
+  showProgress(`${counts.asked} requests, ${megabytes.toFixed(0)} MiB, ${descriptors} descriptors, ${outcome}`)
 }, 1000)
 
 /** MiB of objects and buffers that are still in use. Resident memory also has garbage, which would hide a slow leak. */
@@ -214,4 +218,5 @@ say(`${counts.asked} requests: ${state.done} done, ${state.failed} failed as the
 say(`memory ${memoryBefore.toFixed(0)} → ${memoryAfter.toFixed(0)} MiB, descriptors ${openBefore} → ${openAfter}`)
 say(`in use after a collection: ${liveBefore.toFixed(1)} → ${liveAfter.toFixed(1)} MiB`)
 for (const [problem, times] of problems) say(`FAILED ${times} times: ${problem}`)
+if (problems.size > 0) say(`again: npm run soak -- --minutes ${minutes} --concurrency ${concurrency} --seed ${seed}`)
 process.exitCode = problems.size > 0 ? 1 : 0
