@@ -4,7 +4,7 @@
  */
 import { fileURLToPath } from 'node:url'
 import { parseArgs } from 'node:util'
-import { numberOf } from '../../test/support/long-checks.ts'
+import { numberOf, readOptions } from '../../test/support/long-checks.ts'
 import { Run } from '../../test/support/zmpirun.ts'
 import { median } from '../statistics.ts'
 
@@ -77,23 +77,21 @@ function figures(samples: readonly (number | undefined)[]): string {
   return [Math.min(...known), median(known), Math.max(...known)].map((value) => value.toFixed(0)).join(' / ')
 }
 
-async function main(): Promise<boolean> {
+const { only, repeats } = readOptions(USAGE, () => {
   const { values } = parseArgs({
     options: {
       repeats: { type: 'string', default: '20' },
       only: { type: 'string', multiple: true, default: [] },
-      help: { type: 'boolean', short: 'h', default: false },
     },
   })
-  if (values.help) {
-    process.stdout.write(USAGE)
-    return true
-  }
-  const only = values.only.flatMap((kinds) => kinds.split(','))
+  const named = values.only.flatMap((kinds) => kinds.split(','))
   const known: readonly string[] = [...new Set(KINDS.map(({ failure }) => failure))]
-  const unknown = only.find((name) => !known.includes(name))
+  const unknown = named.find((name) => !known.includes(name))
   if (unknown !== undefined) throw new RangeError(`--only is '${unknown}'; legal: ${known.join(', ')}`)
-  const repeats = numberOf('repeats', values.repeats, 'count')
+  return { only: named, repeats: numberOf('repeats', values.repeats, 'count') }
+})
+
+async function main(): Promise<boolean> {
   let failures = 0
   process.stdout.write(
     '| failure | told after (ms) | all gone after (ms) | jobs that left something, or ended otherwise |\n',

@@ -7,7 +7,7 @@ import { availableParallelism } from 'node:os'
 import { fileURLToPath } from 'node:url'
 import { parseArgs } from 'node:util'
 import { launch } from '../../src/launcher/index.ts'
-import { numberOf, say } from '../../test/support/long-checks.ts'
+import { numberOf, readOptions, say } from '../../test/support/long-checks.ts'
 import { Random } from '../../test/support/random.ts'
 
 const USAGE = `npm run oversubscription -- [options]
@@ -18,19 +18,22 @@ const USAGE = `npm run oversubscription -- [options]
   --seed S       of the whole run (random)
 `
 
-const { values } = parseArgs({
-  options: {
-    minutes: { type: 'string', default: '10' },
-    ranks: { type: 'string', default: '16' },
-    job: { type: 'string', default: '60' },
-    seed: { type: 'string', default: String(randomInt(2 ** 31)) },
-    help: { type: 'boolean', short: 'h', default: false },
-  },
+const { minutes, most, seconds, seed } = readOptions(USAGE, () => {
+  const { values } = parseArgs({
+    options: {
+      minutes: { type: 'string', default: '10' },
+      ranks: { type: 'string', default: '16' },
+      job: { type: 'string', default: '60' },
+      seed: { type: 'string', default: String(randomInt(2 ** 31)) },
+    },
+  })
+  return {
+    minutes: numberOf('minutes', values.minutes, 'time'),
+    most: numberOf('ranks', values.ranks, 'count'),
+    seconds: numberOf('job', values.job, 'time'),
+    seed: numberOf('seed', values.seed, 'whole'),
+  }
 })
-const minutes = numberOf('minutes', values.minutes, 'time')
-const most = numberOf('ranks', values.ranks, 'count')
-const seconds = numberOf('job', values.job, 'time')
-const seed = numberOf('seed', values.seed, 'whole')
 
 /** Runs jobs until the time is over. Returns whether all went well. */
 async function main(): Promise<boolean> {
@@ -68,5 +71,4 @@ async function main(): Promise<boolean> {
   return reports + failures === 0
 }
 
-if (values.help) process.stdout.write(USAGE)
-else process.exitCode = (await main()) ? 0 : 1
+process.exitCode = (await main()) ? 0 : 1

@@ -1,7 +1,7 @@
 /** `npm run chaos`: random programs against the model, for as long as asked; the first failures as small as possible. */
 import { randomInt } from 'node:crypto'
 import { parseArgs } from 'node:util'
-import { numberOf, say, startProgress } from '../support/long-checks.ts'
+import { numberOf, readOptions, say, startProgress } from '../support/long-checks.ts'
 import { Random } from '../support/random.ts'
 import { runCareless, runExits, runSession, runSurvivors, runThrower } from './collective-jobs.ts'
 import { runEnding } from './endings.ts'
@@ -63,7 +63,8 @@ async function explain(program: Program, way: Way, problem: string): Promise<voi
   say(`\n${programText(smallest)}\n`)
 }
 
-async function main(): Promise<boolean> {
+/** Returns the check that the command line asks for. */
+function chooseCheck(): () => Promise<boolean> {
   const { values } = parseArgs({
     options: {
       minutes: { type: 'string', default: '5' },
@@ -72,27 +73,22 @@ async function main(): Promise<boolean> {
       program: { type: 'string' },
       repeats: { type: 'string', default: '1' },
       show: { type: 'boolean', default: false },
-      help: { type: 'boolean', short: 'h', default: false },
     },
   })
-  if (values.help) {
-    process.stdout.write(USAGE)
-    return true
-  }
   const minutes = numberOf('minutes', values.minutes, 'time')
   const seed = numberOf('seed', values.seed, 'whole')
   const repeats = numberOf('repeats', values.repeats, 'count')
-  if (Object.hasOwn(SERIES, values.over)) return await runSeries(values.over as keyof typeof SERIES, seed, minutes)
+  if (Object.hasOwn(SERIES, values.over)) return () => runSeries(values.over as keyof typeof SERIES, seed, minutes)
   const ways = values.over.split(',').map((name) => {
     const way = WAYS.find((known) => known === name)
     if (way !== undefined) return way
     throw new RangeError(
-      `--over ${values.over}: legal are several of ${WAYS.join(', ')}, or just one of ${Object.keys(SERIES).join(', ')}`,
+      `--over is '${values.over}'; legal: several of ${WAYS.join(', ')}, or just one of ${Object.keys(SERIES).join(', ')}`,
     )
   })
-  if (values.program !== undefined)
-    return await again(numberOf('program', values.program, 'whole'), ways, repeats, values.show)
-  return await search(seed, ways, minutes)
+  if (values.program === undefined) return () => search(seed, ways, minutes)
+  const program = numberOf('program', values.program, 'whole')
+  return () => again(program, ways, repeats, values.show)
 }
 
 /** Jobs that check themselves, and what it means if they find nothing. */
@@ -166,4 +162,5 @@ async function search(seed: number, ways: readonly Way[], minutes: number): Prom
   return failures === 0
 }
 
-process.exitCode = (await main()) ? 0 : 1
+const check = readOptions(USAGE, chooseCheck)
+process.exitCode = (await check()) ? 0 : 1

@@ -1,7 +1,7 @@
 /** `npm run fuzz`: nonsense for everything that reads what others have made. */
 import { randomInt } from 'node:crypto'
 import { parseArgs } from 'node:util'
-import { numberOf, say, startProgress } from '../support/long-checks.ts'
+import { numberOf, readOptions, say, startProgress } from '../support/long-checks.ts'
 import { fuzz } from './fuzz.ts'
 
 const USAGE = `npm run fuzz -- [options]
@@ -21,22 +21,22 @@ function memory(): number {
   return process.memoryUsage().rss / 2 ** 20
 }
 
-function main(): boolean {
+const { seed, first, cases } = readOptions(USAGE, () => {
   const { values } = parseArgs({
     options: {
       cases: { type: 'string', default: '1000000' },
       seed: { type: 'string', default: String(randomInt(2 ** 31)) },
       case: { type: 'string' },
-      help: { type: 'boolean', short: 'h', default: false },
     },
   })
-  if (values.help) {
-    process.stdout.write(USAGE)
-    return true
+  return {
+    seed: numberOf('seed', values.seed, 'whole'),
+    first: numberOf('case', values.case ?? '0', 'whole'),
+    cases: values.case === undefined ? numberOf('cases', values.cases, 'count') : 1,
   }
-  const seed = numberOf('seed', values.seed, 'whole')
-  const first = numberOf('case', values.case ?? '0', 'whole')
-  const cases = values.case === undefined ? numberOf('cases', values.cases, 'count') : 1
+})
+
+function main(): boolean {
   say(`seed ${seed}`)
   const started = performance.now()
   const showProgress = startProgress()

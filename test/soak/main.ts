@@ -17,7 +17,7 @@ import { parseArgs } from 'node:util'
 import { getHeapStatistics } from 'node:v8'
 import { isMpiError } from 'zmpi'
 import { startPool } from 'zmpi/pool'
-import { numberOf, say, startProgress } from '../support/long-checks.ts'
+import { numberOf, readOptions, say, startProgress } from '../support/long-checks.ts'
 import { Random } from '../support/random.ts'
 
 const USAGE = `npm run soak -- [options]
@@ -41,21 +41,20 @@ const ANSWERS: Readonly<Record<string, string>> = {
 const NO_CONNECTION = /^(connect EMFILE|(read|write) (ECONNRESET|EPIPE)|socket hang up)/
 const WEIGHTS = { echo: 60, wait: 12, compute: 12, leak: 6, fail: 4, crash: 1, hang: 1, spin: 1, leave: 3, stall: 1 }
 
-const { values } = parseArgs({
-  options: {
-    minutes: { type: 'string', default: '10' },
-    concurrency: { type: 'string', default: '1' },
-    seed: { type: 'string', default: String(randomInt(2 ** 31)) },
-    help: { type: 'boolean', short: 'h', default: false },
-  },
+const { minutes, concurrency, seed } = readOptions(USAGE, () => {
+  const { values } = parseArgs({
+    options: {
+      minutes: { type: 'string', default: '10' },
+      concurrency: { type: 'string', default: '1' },
+      seed: { type: 'string', default: String(randomInt(2 ** 31)) },
+    },
+  })
+  return {
+    minutes: numberOf('minutes', values.minutes, 'time'),
+    concurrency: numberOf('concurrency', values.concurrency, 'count'),
+    seed: numberOf('seed', values.seed, 'whole'),
+  }
 })
-if (values.help) {
-  process.stdout.write(USAGE)
-  process.exit()
-}
-const minutes = numberOf('minutes', values.minutes, 'time')
-const concurrency = numberOf('concurrency', values.concurrency, 'count')
-const seed = numberOf('seed', values.seed, 'whole')
 const random = new Random(seed)
 say(`${minutes} minutes, concurrency ${concurrency}, seed ${seed}`)
 

@@ -11,6 +11,21 @@ const NUMBERS = {
 
 export const say = (line: string): void => void process.stdout.write(`${line}\n`)
 
+/** Returns what `read` makes of the command line. After `--help` or a wrong option, it prints the usage and ends the process. */
+export function readOptions<T>(usage: string, read: () => T): T {
+  if (process.argv.some((word) => word === '--help' || word === '-h')) {
+    process.stdout.write(usage)
+    process.exit()
+  }
+  try {
+    return read()
+  } catch (error) {
+    if (!(error instanceof TypeError || error instanceof RangeError)) throw error
+    process.stderr.write(`${error.message}\n\n${usage}`)
+    process.exit(2)
+  }
+}
+
 /** The number that an option states. Throws for any other text, because a check with NaN rounds does nothing and passes. */
 export function numberOf(option: string, text: string, kind: keyof typeof NUMBERS): number {
   const { legal, form } = NUMBERS[kind]

@@ -1,5 +1,5 @@
 import { expect } from 'chai'
-import { spawnSync } from 'node:child_process'
+import { spawnSync, type SpawnSyncReturns } from 'node:child_process'
 import { fileURLToPath } from 'node:url'
 import { numberOf, startProgress } from '../support/long-checks.ts'
 
@@ -25,8 +25,21 @@ describe('a check that runs for long', () => {
     expect(lines).to.deep.equal(['after 1 min: at 560', 'after 4 min: at 745'])
   })
 
+  function run(script: string, ...words: readonly string[]): SpawnSyncReturns<string> {
+    const file = fileURLToPath(new URL(`../../${script}`, import.meta.url))
+    return spawnSync(process.execPath, [file, ...words], { encoding: 'utf8', timeout: 20_000 })
+  }
+
+  it('prints its usage for --help, and names an unknown option @more', () => {
+    const help = run('test/fuzz/main.js', '--help')
+    expect([help.status, help.stdout.split('\n')[0]]).to.deep.equal([0, 'npm run fuzz -- [options]'])
+    const { status, stderr } = run('test/fuzz/main.js', '--casse', '1')
+    expect([status, stderr]).to.deep.equal([2, `Unknown option '--casse'\n\n${help.stdout}`])
+  })
+
   for (const [script, option, value] of [
     ['test/chaos/main.js', '--minutes', ''],
+    ['test/chaos/main.js', '--over', 'pool,session'],
     ['test/fuzz/main.js', '--cases', '1M'],
     ['test/soak/main.js', '--seed', 'x'],
     ['bench/reliability/oversubscription.js', '--minutes', '1h'],
@@ -34,12 +47,8 @@ describe('a check that runs for long', () => {
     ['bench/reliability/failures.js', '--only', 'nothing'],
   ] as const)
     it(`does not pass with ${option} '${value}', as ${script} @more`, () => {
-      const file = fileURLToPath(new URL(`../../${script}`, import.meta.url))
-      const { status, stderr } = spawnSync(process.execPath, [file, option, value], {
-        encoding: 'utf8',
-        timeout: 20_000,
-      })
-      expect(stderr).to.contain(`${option} is '${value}'; legal: `)
-      expect(status).to.equal(1)
+      const { status, stderr } = run(script, option, value)
+      expect(stderr).to.match(new RegExp(`^${option} is '${value}'; legal: .*\n\nnpm run `))
+      expect(status).to.equal(2)
     })
 })
