@@ -80,7 +80,8 @@ async function work(comm: Communicator): Promise<void> {
   for await (const step of loop) {
     if (ownRandom.chance(0.1)) await pause(ownRandom.below(100))
     const call = choose()
-    if (world.rank === settings.thrower && step === settings.lastStep) await Promise.all([begin(comm, call), fail()])
+    // The error comes first, because the operation fails at once if its peer has ended.
+    if (world.rank === settings.thrower && step === settings.lastStep) await Promise.all([fail(), begin(comm, call)])
     await call(comm)
   }
 }
