@@ -124,6 +124,7 @@ export interface Communicator extends AsyncDisposable {
   /**
    * The messages that match, one after the other; ends when every rank that could send one has ended, when this
    * rank frees the communicator or finalizes, and from `PROC_NULL` at once. Leaving the loop loses nothing: a message is taken when the loop asks for it.
+   * Throws `ERR_RANK_FAILED` if all ranks that could send have died, or if the last one dies while the loop waits.
    *
    * @example for await (const { value, source } of world.messages<Task>()) …
    */

@@ -354,6 +354,18 @@ export function causeOfLoss(rank: number, departure: Departure): Cause {
   return { code: codeOf(departure), text: `cannot complete: rank ${rank} ${departedText(departure)}` }
 }
 
+/**
+ * Why nothing comes from any source. A program may go on without some ranks, so this counts as a failure only if all have failed.
+ * @param departures by rank; undefined for this one
+ */
+export function causeOfNoSender(departures: readonly (Departure | undefined)[]): Cause {
+  const causes = departures.flatMap((departure, rank) => (departure ? [causeOfLoss(rank, departure)] : []))
+  const [first, ...further] = causes.filter(({ code }) => code !== 'ERR_RANK_EXITED')
+  if (first === undefined) return { code: 'ERR_RANK_EXITED', text: 'cannot complete: every other rank has ended' }
+  const code = 1 + further.length === causes.length ? first.code : 'ERR_RANK_EXITED'
+  return { code, text: `${first.text}, and no other rank is left` }
+}
+
 /** The error of a send to a rank that will not receive it. `site`: where the send was called, or one like it. */
 function unreceivedError(send: DescribedSend, code: MpiErrorCode, why: string, site: string | undefined): MpiError {
   const { operation, scope, peer, tag } = send

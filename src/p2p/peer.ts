@@ -12,7 +12,7 @@ import { Connection, WITHDRAWN_PACKETS, type Connecting } from './connection.ts'
 import type { Delivery } from './delivery.ts'
 import type { Disagreement } from './disagreement.ts'
 import type { FailedCalls } from './failed-calls.ts'
-import { causeOfLoss, type CallSites, type Cause, type Departure } from './operation.ts'
+import { causeOfLoss, causeOfNoSender, type CallSites, type Cause, type Departure } from './operation.ts'
 import type { OpenSends, Outgoing } from './outgoing.ts'
 import { PeerSends } from './peer-sends.ts'
 import type { PostedReceive } from './receive.ts'
@@ -314,7 +314,7 @@ export class Departures {
     const peer = source === ANY_SOURCE ? partner : this.#peers.get(source)
     const departure = peer?.departure
     return peer === undefined || departure === undefined || (source === ANY_SOURCE && departure.how === 'ended')
-      ? { code: 'ERR_RANK_EXITED', text: 'cannot complete: every other rank has ended' }
+      ? causeOfNoSender(scope.processes.map((one) => this.of(one)))
       : causeOfLoss(scope.rankOf(peer.rank), departure)
   }
 }

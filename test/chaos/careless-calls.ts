@@ -96,7 +96,8 @@ function messageStep(plan: Plan, tag: number): Step {
         const value =
           (random.chance(0.3) ? comm.tryReceive(source, { tag })?.value : undefined) ??
           (await receive().catch((error: unknown) => {
-            if (isMpiError(error) && error.code === 'ERR_RANK_EXITED')
+            // A rank that dies may lose messages. A receive from any source has this code all the same, if other ranks have ended well.
+            if (isMpiError(error) && error.code === 'ERR_RANK_EXITED' && !error.message.includes('has failed'))
               tell(`missed message ${next} of tag ${tag} from ${sender}`)
             throw error
           }))

@@ -153,6 +153,31 @@ for (const { name, open } of NETWORKS.filter((network) => !network.name.includes
       expect(await comm?.receive(0)).to.equal('again')
     })
 
+    it('a wildcard that comes after the death of all other ranks fails as one that has waited', async () => {
+      await onRanks(3, async () => {})
+      const comm = job?.ranks[0]
+      if (comm === undefined) throw new Error('bug')
+      const call = () => [comm.receive(), comm.probe(), comm.messages().next()]
+      const early = Promise.allSettled(call())
+      for (const rank of [1, 2]) job?.endpoints[0]?.departed(rank, { how: 'failed', detail: 'SIGKILL' })
+      const results = [...(await early), ...(await Promise.allSettled(call()))]
+      const codes = results.map((result) => result.status === 'rejected' && (result.reason as MpiError).code)
+      expect(codes).to.deep.equal(Array<string>(6).fill('ERR_RANK_FAILED'))
+    })
+
+    it('a wildcard names a rank that has died before the others ended, and a loop over messages ends', async () => {
+      await onRanks(3, async () => {})
+      const comm = job?.ranks[0]
+      if (comm === undefined) throw new Error('bug')
+      const receive = () => comm.receive().catch(({ code, message }: MpiError) => `${code} ${message}`)
+      const [early, loop] = [receive(), comm.messages().next()]
+      job?.endpoints[0]?.departed(2, { how: 'failed', detail: 'SIGKILL' })
+      job?.endpoints[0]?.departed(1, { how: 'ended', detail: '' })
+      for (const text of [await early, await receive()])
+        expect(text).to.match(/^ERR_RANK_EXITED .*: rank 2 has failed \(SIGKILL\), and no other rank is left$/)
+      for (const result of [await loop, await comm.messages().next()]) expect(result.done).to.equal(true)
+    })
+
     it('what fails with a rank that has ended says where it was called, or one like it, however many there are', async () => {
       await onRanks(2, async () => {})
       const comm = job?.ranks[0]

@@ -57,8 +57,13 @@ describe('departures', () => {
     expect(departures.isHopeless(waitingFor(ANY_SOURCE, all))).to.equal(true)
     expect(departures.cause(waitingFor(ANY_SOURCE, all), peers.get(3))).to.deep.equal({
       code: 'ERR_RANK_EXITED',
+      text: 'cannot complete: rank 2 has failed (SIGKILL), and no other rank is left',
+    })
+    expect(departures.cause(waitingFor(ANY_SOURCE, scopeOf(3, 2, OWN)))).to.deep.equal({
+      code: 'ERR_RANK_EXITED',
       text: 'cannot complete: every other rank has ended',
     })
+    expect(departures.cause(waitingFor(ANY_SOURCE, scopeOf(1, OWN))).code).to.equal('ERR_RANK_FAILED')
     expect(departures.cause(waitingFor(ANY_SOURCE, all), peers.get(1)).code).to.equal('ERR_RANK_FAILED')
   })
 
