@@ -60,6 +60,8 @@ say(`${minutes} minutes, concurrency ${concurrency}, seed ${seed}`)
 
 /** The descriptors that the soak keeps from the server. */
 const taken: number[] = []
+/** When it last gave them back. A client may learn only afterwards that its connection was refused. */
+let givenBack = 0
 
 const directory = mkdtempSync(join(tmpdir(), 'zmpi-soak-'))
 const refusing = join(directory, 'refuses')
@@ -124,8 +126,10 @@ async function client(): Promise<void> {
     const task = kinds[random.below(kinds.length)] ?? 'echo'
     // Without descriptors, a client that has left could not come back.
     if (task === 'leave' && taken.length > 0) continue
+    const start = performance.now()
     const how = await ask(task, counts.asked++)
-    if (how === 'ERR_BUSY' || (taken.length > 0 && NO_CONNECTION.test(how))) await pause(20)
+    const hasLacked = taken.length > 0 || givenBack > start
+    if (how === 'ERR_BUSY' || (hasLacked && NO_CONNECTION.test(how))) await pause(20)
     // A task that crashes or never ends takes the other tasks of its rank with it.
     else if (how !== ANSWERS[task] && (concurrency === 1 || how !== 'ERR_RANK_FAILED')) complain(`${task}: ${how}`)
   }
@@ -154,6 +158,7 @@ async function disturbAtTimes(): Promise<void> {
       await pause(10)
     }
     for (const descriptor of taken.splice(0)) closeSync(descriptor)
+    givenBack = performance.now()
   }
 }
 
