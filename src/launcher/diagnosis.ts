@@ -354,11 +354,14 @@ function misfits(states: States): string[] {
   const waits = [...states].flatMap(([rank, state]) =>
     state.operations.map((operation) => ({ rank, state, operation })),
   )
+  // A send outside the cycle may only wait because its receiver is stuck.
+  const cycle = new Set(findCycle(waitEdges(states)))
+  const cycleFirst = waits.toSorted((a, b) => Number(cycle.has(b.rank)) - Number(cycle.has(a.rank)))
   const causes = [
     ...exitCodeSet(states),
     ...differentCalls(waits),
     ...waits.flatMap((wait) => nearlyMatched(wait) ?? []),
-    ...waits.flatMap((wait) => notReceived(wait) ?? []),
+    ...cycleFirst.flatMap((wait) => notReceived(wait) ?? []),
     ...waits.flatMap((wait) => notCalled(wait, states) ?? []),
   ]
   return [...new Set(causes)]

@@ -76,6 +76,12 @@ describe('likelyCauses', () => {
     expect(likelyCauses(all, [])[0]).to.match(/^rank 0 waits in finalize\(\), but rank 1 .* may hide an error$/)
   })
 
+  it('names a rank of the cycle before ranks whose sends only wait for that cycle', () => {
+    const ending = () => state([sendTo(0, false)], { phase: 'ending', isFinalizing: true })
+    const all = states([receiveFrom(4)], ending(), ending(), ending(), ending())
+    expect(likelyCauses(all, [])[0]).to.match(/^rank 4 waits in finalize\(\)/)
+  })
+
   it('names first a rank that has set its exit code', () => {
     const all = states(state([receiveFrom(1)], { exitCode: 0 }), state([receiveFrom(0)], { exitCode: 3 }))
     expect(likelyCauses(all, [])[0]).to.match(/^rank 1 has set process.exitCode to 3/)
