@@ -96,9 +96,8 @@ function messageStep(plan: Plan, tag: number): Step {
         const value =
           (random.chance(0.3) ? comm.tryReceive(source, { tag })?.value : undefined) ??
           (await receive().catch((error: unknown) => {
-            // A rank that dies may lose messages. A receive from any source has this code all the same, if other ranks have ended well.
-            if (isMpiError(error) && error.code === 'ERR_RANK_EXITED' && !error.message.includes('has failed'))
-              tell(`missed message ${next} of tag ${tag} from ${sender}`)
+            if (isMpiError(error) && error.code === 'ERR_RANK_EXITED')
+              tell(`missed message ${next} of tag ${tag} from ${sender}${source === sender ? '' : ' by a wildcard'}`)
             throw error
           }))
         next = lengths.findIndex((_, index) => index >= next && isDeepStrictEqual(value, valueOf(index)))
@@ -152,9 +151,15 @@ export async function startSteps(plan: Plan, steps: readonly Step[], comm: Commu
   return calls
 }
 
-/** A message is lost if its send has resolved, but its receiver has missed it because the sender had ended. */
+/**
+ * A message is lost if its send has resolved, but its receiver has missed it because the sender had ended. A rank that dies may lose
+ * messages. Only a wildcard may then say that its senders have ended, because other ranks may have ended well.
+ */
 export function problemOf(events: readonly string[]): string | undefined {
-  const isLost = (event: string): boolean =>
-    event.startsWith('missed') && events.includes(event.replace('missed', 'sent'))
+  const isLost = (event: string): boolean => {
+    const [, message, sender, wildcard] = /^missed (.* from (\d+))( by a wildcard)?$/.exec(event) ?? []
+    if (message === undefined || !events.includes(`sent ${message}`)) return false
+    return wildcard === undefined || !events.includes(`rank ${sender} dies`)
+  }
   return events.find((event) => event.startsWith('problem') || isLost(event))
 }

@@ -1,5 +1,6 @@
 import { expect } from 'chai'
 import { Random } from '../support/random.ts'
+import { problemOf } from './careless-calls.ts'
 import { runCareless, runExits, runSession, runSurvivors, runThrower } from './collective-jobs.ts'
 import { runEnding } from './endings.ts'
 import { generate } from './generate.ts'
@@ -67,6 +68,18 @@ describe('random collective calls take overlapping arrays, and a disagreement is
     it(`with the calls of seed ${seed}`, async () => {
       expect(await runCareless(seed), `npm run chaos -- --over careless --seed ${seed}`).to.equal(undefined)
     })
+})
+
+describe('a message that was sent and missed', () => {
+  const sent = 'sent message 0 of tag 2 from 3'
+  const named = 'missed message 0 of tag 2 from 3'
+  const any = `${named} by a wildcard`
+
+  it('counts as lost, unless its sender has died and the receive took any source', () => {
+    expect(problemOf([sent, any, 'rank 3 dies'])).to.equal(undefined)
+    expect(problemOf([sent, any, 'rank 1 dies'])).to.equal(any)
+    expect(problemOf([sent, named, 'rank 3 dies'])).to.equal(named)
+  })
 })
 
 describe('ranks that end at random moments keep the protocol @more', function () {

@@ -84,6 +84,7 @@ export async function runEnding(seed: number): Promise<string | undefined> {
     const calls = await startSteps(plan, steps, comm)
     const how = random.chance(0.8) ? 'finalizes' : random.pick(endings)
     ending.add(comm.rank)
+    tell(`rank ${comm.rank} ${how}`)
     await end(job, job.endpoints[comm.rank] as Endpoint, how, random).catch((error: unknown) => noteError(plan, error))
     await Promise.all(calls)
   }
