@@ -33,7 +33,8 @@ export const LONGEST_DELAY = 2 ** 31 - 1
 /** Waits for the `timeout` of a call with the program's timers, so that its tests can let that time pass. Returns what stops the timer. */
 export function onTimeout(milliseconds: number, listener: () => void): () => void {
   const { clearTimeout: stop, setTimeout: start } = globalThis
-  const timer = start(listener, milliseconds)
+  // The time may be over already, and newer versions of Node warn of a negative delay.
+  const timer = start(listener, Math.max(0, milliseconds))
   return () => stop(timer)
 }
 

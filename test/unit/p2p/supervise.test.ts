@@ -68,4 +68,20 @@ describe('supervision', () => {
     const cause = await watch(new Supervision(), { timeout: 60_000, deadline: performance.now() - 1 })
     expect(cause.text).to.equal('timed out after 60000 ms')
   })
+
+  it('starts no timer with a negative delay, of which newer versions of Node warn', () => {
+    const { setTimeout: start } = globalThis
+    const delays: number[] = []
+    const record = (listener: () => void, delay: number): NodeJS.Timeout => {
+      delays.push(delay)
+      return start(listener, delay)
+    }
+    Object.assign(globalThis, { setTimeout: record })
+    try {
+      new Supervision().supervise({ timeout: 5, deadline: performance.now() - 10 }, () => {})()
+    } finally {
+      Object.assign(globalThis, { setTimeout: start })
+    }
+    expect(delays).to.deep.equal([0])
+  })
 })
