@@ -1,6 +1,6 @@
 /**
  * Runs the real `zmpirun` as a user does, and checks after each run that nothing is left of it: no process (found by a
- * variable that all of them inherit), no file in its temporary directory, no shared memory.
+ * variable that all of them inherit), no file in its temporary directory, no shared memory. Node must not have warned of a misuse.
  */
 import { spawn, type ChildProcessByStdio } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
@@ -14,6 +14,8 @@ import { fileURLToPath } from 'node:url'
 const ROOT = new URL('../../../', import.meta.url)
 const ZMPIRUN = fileURLToPath(new URL('bin/zmpirun.js', ROOT))
 const MARK = 'ZMPI_TEST_RUN'
+/** Node prints this for a timer with an illegal delay, and for listeners that pile up. */
+const MISUSE = /\(node:\d+\) (?:Timeout\w+|MaxListenersExceeded)Warning: .*/
 
 /** The path of a program of test/launch/programs, as its author wrote it. */
 export function program(name: string): string {
@@ -47,7 +49,7 @@ export interface RunResult {
   readonly bytes: Buffer
 }
 
-/** Runs to the end. Rejects when something is left, or it took too long. */
+/** Runs to the end. Rejects when something is left, Node has warned of a misuse, or it took too long. */
 export function zmpirun(words: readonly string[], options: RunOptions = {}): Promise<RunResult> {
   return new Run(words, options).ended
 }
@@ -187,6 +189,8 @@ export class Run {
     const text = `stdout: ${this.stdout.slice(-2000)}\nstderr: ${this.stderr.slice(-2000)}`
     if (performance.now() - started > timeout) throw new Error(`zmpirun did not end within ${timeout} ms\n${text}`)
     if (left.length > 0) throw new Error(`zmpirun has left ${left.join(', ')}\n${text}`)
+    const [warning] = MISUSE.exec(this.stderr) ?? []
+    if (warning !== undefined) throw new Error(`Node has warned: ${warning}\n${text}`)
     return { code, signal, stdout: this.stdout, stderr: this.stderr, bytes: Buffer.concat(this.#collected.stdout) }
   }
 
