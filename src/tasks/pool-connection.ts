@@ -194,21 +194,35 @@ export class PoolConnection {
     const room = isForFile ? this.#file?.store(record) : undefined
     if (kind <= Topic.items && words !== undefined) Atomics.store(words, SENT, markOf(id))
     const size = room === undefined ? length - RECORD_HEAD : 0
+    if (HEAD_BYTES + size > LARGE) return this.prepare(kind, id, number, record)()
     const bytes = this.#bytes
-    let at = 0
-    for (const word of [kind, id, number, room === undefined ? type : -room, size]) at = bytes.writeDoubleLE(word, at)
-    if (at + size > LARGE) {
-      const slices = joinPieces([bytes.subarray(0, at), ...pieces])
-      this.#sent++
-      for (const slice of slices) this.#write(slice, slice.length)
-      return
-    }
+    let at = this.#writeHead(kind, id, number, room === undefined ? type : -room, size)
     if (room === undefined)
       for (const piece of pieces) {
         bytes.set(piece, at)
         at += piece.length
       }
     if (!this.#post(bytes, at, markOf(this.#sent++))) this.#write(bytes, at)
+  }
+
+  /**
+   * Copies a message for the stream, and returns the function that sends it. Throws if there is no memory for the copy. The function needs
+   * none. It does not mark a piece in the file, so send a piece by it only if `canWithdraw` is false.
+   */
+  prepare(kind: number, id: number, number: number, { type, length, pieces }: Encoded): () => void {
+    const end = this.#writeHead(kind, id, number, type, length - RECORD_HEAD)
+    const slices = joinPieces([this.#bytes.subarray(0, end), ...pieces])
+    return () => {
+      this.#sent++
+      for (const slice of slices) this.#write(slice, slice.length)
+    }
+  }
+
+  /** Returns where the value begins. */
+  #writeHead(kind: number, id: number, number: number, type: number, size: number): number {
+    let at = 0
+    for (const word of [kind, id, number, type, size]) at = this.#bytes.writeDoubleLE(word, at)
+    return at
   }
 
   /** Puts a message into the other side's mailbox. Returns false if that is not open for it. */

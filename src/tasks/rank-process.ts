@@ -8,7 +8,7 @@ import type { FileOffer } from '../transport/shared-memory/memory-file.ts'
 import type { Dealer } from './dealer.ts'
 import { lastingPart, Topic, PoolConnection, writeTo, type Exchange } from './pool-connection.ts'
 import { reviveThrown, reviveUncaught, type Thrown } from './thrown.ts'
-import { encodeRecord, packItem, type Item } from './values.ts'
+import { encodeRecord, type Item } from './values.ts'
 import type { Death, Piece, Readiness, Reply, Worker } from './work.ts'
 
 /** Milliseconds in which a rank ends by itself. Then it gets a signal. */
@@ -123,11 +123,16 @@ export class RankProcess implements Worker {
     const number = this.tasks?.indexOf(task) ?? -1
     if (number < 0) this.#refuseTask(task)
     const isHeld = mayCompute && !this.connection.canWithdraw && performance.now() - this.#heardAt > FRESH
-    const record = encoded ?? (isHeld ? packItem : encodeRecord)(isCall ? items[0] : { items, longestRest })
+    const kind = isCall ? Topic.call : Topic.items
+    const record = encoded ?? encodeRecord(isCall ? items[0] : { items, longestRest })
+    // A held piece is copied now, so that its call fails if there is no memory. Later, nothing would catch that error.
+    const write = isHeld
+      ? this.connection.prepare(kind, id, number, record)
+      : () => this.connection.sendRecord(kind, id, number, record)
     const send = (): void => {
       this.#sendHeld = undefined
       this.connection.expect(POLL_TIME)
-      this.connection.sendRecord(isCall ? Topic.call : Topic.items, id, number, record)
+      write()
       this.#hasNewPiece = true
     }
     if (!isHeld) return send()
