@@ -1,4 +1,5 @@
 import { getEventListeners } from 'node:events'
+import { mock } from 'node:test'
 import { expect } from 'chai'
 import type { Cause } from '../../../src/p2p/operation.ts'
 import { Supervision } from '../../../src/p2p/waits.ts'
@@ -70,18 +71,12 @@ describe('supervision', () => {
   })
 
   it('starts no timer with a negative delay, of which newer versions of Node warn', () => {
-    const { setTimeout: start } = globalThis
-    const delays: number[] = []
-    const record = (listener: () => void, delay: number): NodeJS.Timeout => {
-      delays.push(delay)
-      return start(listener, delay)
-    }
-    Object.assign(globalThis, { setTimeout: record })
+    const { mock: timers } = mock.method(globalThis, 'setTimeout')
     try {
       new Supervision().supervise({ timeout: 5, deadline: performance.now() - 10 }, () => {})()
+      expect(timers.calls.map(({ arguments: [, delay] }) => delay)).to.deep.equal([0])
     } finally {
-      Object.assign(globalThis, { setTimeout: start })
+      mock.restoreAll()
     }
-    expect(delays).to.deep.equal([0])
   })
 })
