@@ -22,6 +22,13 @@ const TIME_TO_END = 20_000
 /** By `finalize()`, by `process.exit(0)`, or by its death. */
 type Ending = 'finalizes' | 'exits' | 'dies'
 
+/** A real transport blocks until the receivers have read the memory that was offered to them. The network of this test cannot block. */
+function handOver(endpoint: Endpoint, all: readonly Endpoint[]): void {
+  endpoint.handOver()
+  for (let left = PATIENCE; left > 0 && [...endpoint.peers].some(({ sends }) => sends.areRead); left--)
+    for (const each of all) each.look()
+}
+
 /** Ends a rank. Tells the other ranks as the launcher does: when they have all its messages. */
 async function end({ endpoints }: TestJob, endpoint: Endpoint, ending: Ending, random: Random): Promise<void> {
   const tell = async (other: Endpoint): Promise<void> => {
@@ -35,7 +42,7 @@ async function end({ endpoints }: TestJob, endpoint: Endpoint, ending: Ending, r
   }
   try {
     if (ending === 'finalizes') await endpoint.finish()
-    if (ending === 'exits') endpoint.handOver()
+    if (ending === 'exits') handOver(endpoint, endpoints)
   } finally {
     endpoint.giveUp(FINALIZED)
     await Promise.all([endpoint.close(), ...endpoints.filter((other) => other !== endpoint).map(tell)])
