@@ -17,8 +17,8 @@ import { LinkedList } from '../linked-list.ts'
 import type { CallQueue } from './call-queue.ts'
 import { Paces } from './paces.ts'
 import { Takers } from './takers.ts'
-import { nameValue, reviveThrown } from './thrown.ts'
-import { afterReplies, restOf, WorkerState } from './work.ts'
+import { nameValue } from './thrown.ts'
+import { afterReplies, errorOf, restOf, WorkerState } from './work.ts'
 import type { Death, Fail, Readiness, Reply, Source, Wait, Work, Worker } from './work.ts'
 
 /** For each place, the queue holds so many calls of a task, and as many more as a worker does in so many milliseconds. */
@@ -430,7 +430,7 @@ export class Dealer {
   }
 
   replied(worker: Worker, id: number, reply: Reply): void {
-    const { results, thrown, isLast, isFull = false, takesNext = false } = reply
+    const { results, thrown, unread, isLast, isFull = false, takesNext = false } = reply
     const state = this.#heard(worker)
     if (state === undefined) return
     this.#takers?.sweep()
@@ -443,9 +443,9 @@ export class Dealer {
       this.#done += results.length
       state.left -= results.length
     }
-    if (thrown !== undefined && !isOver) {
+    if ((thrown ?? unread) !== undefined && !isOver) {
       this.#abandon(work)
-      void reviveThrown(thrown, this.#tasks).then(work.reject)
+      void errorOf(work, reply, this.#tasks).then(work.reject)
     }
     state.isClosing ||= isFull
     if (isLast) {

@@ -35,7 +35,7 @@ export const Topic = Object.freeze({
   result: 2,
   /** The same, from a rank that keeps the place for the next call of the queue. */
   resultAndNext: 3,
-  /** Any other last reply. [; a `Reply`] */
+  /** Any other last reply. [a sum of `Flag`; a `Reply`] */
   last: 4,
   /** The reply of a piece that goes on. [; a `Reply`] */
   reply: 5,
@@ -55,6 +55,9 @@ export const Topic = Object.freeze({
   /** The module has thrown. [; a `Thrown`] */
   failed: 13,
 })
+
+/** The head repeats these facts of a last reply, because the pool needs them also if it has no memory for the value. */
+export const Flag = Object.freeze({ takesNext: 1, isFull: 2 })
 
 /** A rank on another host sends bytes of the connection. Without any, it asks for some. */
 export interface Exchange {
@@ -117,8 +120,23 @@ type Mailbox = (typeof MAILBOXES)[Side]
 
 /** Gets at most `SLICE` bytes. The next message may overwrite a buffer of up to `LARGE` bytes. */
 export type WriteBytes = (bytes: Buffer, length: number) => void
-/** `value` is valid during the call. It throws if there is no memory for the value, or if the bytes are none. Then close the connection. */
+/** `value` is valid during the call. It throws if there is no memory for the value, or if the bytes are none. Further messages follow. */
 type OnMessage = (kind: number, id: number, number: number, value: () => unknown) => void
+
+type Incoming = Pick<IncomingValue, 'missing' | 'add' | 'decode'>
+
+/** Stands for a value without memory. It drops its missing bytes, so that the next message can be read. */
+function droppedValue(missing: number, error: unknown): Incoming {
+  const value = {
+    // Bytes that are no head would never end.
+    missing: Number.isSafeInteger(missing) ? missing : 0,
+    add: (piece: Uint8Array): void => void (value.missing -= piece.length),
+    decode(): never {
+      throw error
+    },
+  }
+  return value
+}
 
 export class PoolConnection {
   readonly #write: WriteBytes
@@ -129,7 +147,7 @@ export class PoolConnection {
   /** The head of an unfinished message, and how many of its bytes are here. When all are, the value arrives. */
   readonly #head = Buffer.alloc(HEAD_BYTES)
   #headLength = 0
-  #incoming: IncomingValue | undefined
+  #incoming: Incoming | undefined
   readonly #inbox: Mailbox
   readonly #outbox: Mailbox
   /** Messages, whichever way they took. */
@@ -297,23 +315,20 @@ export class PoolConnection {
     const copied = bytes.copy(head, this.#headLength, at, end)
     this.#headLength += copied
     if (this.#headLength < HEAD_BYTES) return end
-    const type = head.readDoubleLE(TYPE_AT)
-    let next = end
-    let value: () => unknown
+    const [type, size] = [head.readDoubleLE(TYPE_AT), head.readDoubleLE(SIZE_AT)]
+    const valueEnd = at + copied + (this.#incoming?.missing ?? size)
+    const next = Math.min(end, valueEnd)
     try {
-      const incoming = (this.#incoming ??= new IncomingValue(type, head.readDoubleLE(SIZE_AT)))
-      next = Math.min(end, at + copied + incoming.missing)
-      incoming.add(bytes.subarray(at + copied, next))
-      if (incoming.missing > 0) return end
-      value = () => (type < 0 ? this.#load(-type) : incoming.decode())
+      this.#incoming ??= new IncomingValue(type, size)
+      this.#incoming.add(bytes.subarray(at + copied, next))
     } catch (error) {
-      value = () => {
-        throw error
-      }
+      this.#incoming = droppedValue(valueEnd - next, error)
     }
+    const incoming = this.#incoming
+    if (incoming.missing > 0) return end
     this.#headLength = 0
     this.#incoming = undefined
-    this.#passOn(head, 0, value)
+    this.#passOn(head, 0, () => (type < 0 ? this.#load(-type) : incoming.decode()))
     return next
   }
 
@@ -331,9 +346,11 @@ export class PoolConnection {
 
   #load(room: number): unknown {
     const file = this.#file as RoomFile
-    const value = file.load(room)
-    file.discard(room)
-    file.free(room)
-    return value
+    try {
+      return file.load(room)
+    } finally {
+      file.discard(room)
+      file.free(room)
+    }
   }
 }

@@ -6,7 +6,7 @@ import { descriptorOf } from '../node-internals.ts'
 import { LARGE, SLICE, takeFirst, type Enclosure } from '../protocol/enclosure.ts'
 import type { FileOffer } from '../transport/shared-memory/memory-file.ts'
 import type { Dealer } from './dealer.ts'
-import { lastingPart, Topic, PoolConnection, writeTo, type Exchange } from './pool-connection.ts'
+import { Flag, lastingPart, Topic, PoolConnection, writeTo, type Exchange } from './pool-connection.ts'
 import { reviveThrown, reviveUncaught, type Thrown } from './thrown.ts'
 import { encodeRecord, type Item } from './values.ts'
 import type { Death, Piece, Readiness, Reply, Worker } from './work.ts'
@@ -215,7 +215,7 @@ export class RankProcess implements Worker {
     }
   }
 
-  /** The rest of its stream means nothing, and the dealer cannot know which of its tasks still run. */
+  /** Without the lost message, the dealer cannot know the state of this rank. */
   #endUnreadable(error: unknown): void {
     const how = `sent what the pool could not read (${error instanceof Error ? error.message : String(error)})`
     this.#pool.dealer.died(this, how)
@@ -226,14 +226,15 @@ export class RankProcess implements Worker {
 
   #hear(kind: number, id: number, number: number, read: () => unknown): void {
     const { dealer, file } = this.#pool
+    this.hasReplied ||= kind <= Topic.reply
     let value: unknown
     try {
       value = read()
     } catch (error) {
-      return this.#endUnreadable(error)
+      const reply = unreadReply(kind, number, error as Error)
+      return reply === undefined ? this.#endUnreadable(error) : dealer.replied(this, id, reply)
     }
     if (this.places > 1) this.#heardAt = performance.now()
-    this.hasReplied ||= kind <= Topic.reply
     switch (kind) {
       case Topic.result:
       case Topic.resultAndNext: {
@@ -308,6 +309,15 @@ export class RankProcess implements Worker {
   close(): void {
     this.#server.close()
   }
+}
+
+/** What the head of a message tells about a piece, if the pool cannot read the value. Undefined if the message is no reply. */
+function unreadReply(kind: number, number: number, unread: Error): Reply | undefined {
+  const reply = { results: [], time: 0, thrown: undefined, unread, isLast: kind !== Topic.reply }
+  if (kind === Topic.result || kind === Topic.reply) return reply
+  if (kind === Topic.resultAndNext) return { ...reply, takesNext: true }
+  if (kind !== Topic.last) return undefined
+  return { ...reply, takesNext: (number & Flag.takesNext) > 0, isFull: (number & Flag.isFull) > 0 }
 }
 
 /** Says why a module does not load. zmpi compiles TypeScript without the settings of the project. */

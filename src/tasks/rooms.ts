@@ -109,7 +109,9 @@ export class RoomFile implements Rooms {
   }
 
   discard(room: number): void {
-    if (this.#lengthOf(room) > keptBy(room)) this.#native.discard(this.#file, room * PLACE, PLACE)
+    // The process may have no addresses left for the window that has the length.
+    const length = readOr(Infinity, () => this.#lengthOf(room))
+    if (length > keptBy(room)) this.#native.discard(this.#file, room * PLACE, PLACE)
   }
 
   free(room: number): void {

@@ -1,6 +1,7 @@
 /** The `Dealer` takes works from sources and gives them to workers. This file describes all three, and the state of a worker. */
+import { MpiError } from '../errors.ts'
 import { Link, LinkedList } from '../linked-list.ts'
-import type { Thrown } from './thrown.ts'
+import { reviveThrown, type Thrown } from './thrown.ts'
 import type { Encoded } from './values.ts'
 
 /** Work for a worker. */
@@ -21,6 +22,8 @@ export interface Reply {
   readonly time: number
   /** The error of the item after them, if it has thrown one. */
   readonly thrown: Thrown | undefined
+  /** Why this process could not read the results. Then there are none. */
+  readonly unread?: Error
   /** The worker does no more for this piece. It may have left items. */
   readonly isLast: boolean
   /** The worker has done enough or has grown too large, and wants to be replaced. */
@@ -295,6 +298,15 @@ export class Work {
     this.done += part.items.length
     return part
   }
+}
+
+/** The error of a work whose reply has `thrown` or `unread`. @param tasks functions that may see the class of a thrown error */
+export function errorOf({ source, worker }: Work, reply: Reply, tasks: readonly unknown[]): Promise<unknown> {
+  const { thrown, unread: cause } = reply
+  if (thrown !== undefined) return reviveThrown(thrown, tasks)
+  const next = 'next: return less at once, or give this program more memory (ulimit -v)'
+  const text = `the task ${source.task} has run on ${worker?.name}, but the pool cannot read its result (${cause?.message}); ${next}`
+  return Promise.resolve(new MpiError('ERR_RANK_FAILED', text, { operation: source.task, cause }))
 }
 
 /** Milliseconds after which the results of a map are sent, though its piece is not done. */

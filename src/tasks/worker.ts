@@ -12,7 +12,7 @@ import { loadNative } from '../transport/native.ts'
 import { closeFile, createFile } from '../transport/shared-memory/memory-file.ts'
 import { preloadMessagePack } from '../wire/codec.ts'
 import { keepPlace, returnPermits, takeCall, type TakenCall } from './call-queue.ts'
-import { Topic, PoolConnection, socketPath, writeTo } from './pool-connection.ts'
+import { Flag, Topic, PoolConnection, socketPath, writeTo } from './pool-connection.ts'
 import type { Exchange, PoolRequest, WriteBytes } from './pool-connection.ts'
 import { shareWithPool } from './pool-state.ts'
 import type { Loaded } from './rank-process.ts'
@@ -93,7 +93,7 @@ const clientAt = (id: number, isQueued: boolean): Client => ({
     if (isLast && !takesNext) connection.expect(POLL_TIME)
     if (!isLast) connection.send(Topic.reply, id, 0, reply)
     else if (results.length !== 1 || thrown !== undefined || reply.isFull === true)
-      connection.send(Topic.last, id, 0, { ...reply, takesNext })
+      sendLast(id, { ...reply, takesNext })
     else connection.send(takesNext ? Topic.resultAndNext : Topic.result, id, time, results[0])
     if (!isLast) return isNeeded(id)
     needed.delete(id)
@@ -103,6 +103,11 @@ const clientAt = (id: number, isQueued: boolean): Client => ({
     return false
   },
 })
+
+function sendLast(id: number, reply: Reply): void {
+  const flags = (reply.takesNext === true ? Flag.takesNext : 0) + (reply.isFull === true ? Flag.isFull : 0)
+  connection.send(Topic.last, id, flags, reply)
+}
 
 /** The next `Readiness` tells the pool of these pieces. */
 const awaiting = new Set<number>()
@@ -197,8 +202,7 @@ type Items = Pick<Piece, 'items' | 'longestRest'>
 function onPiece(isCall: boolean, id: number, task: number, value: unknown): void {
   if (begun < tasksPerRank) return void run(id, task, isCall, isCall ? { items: [value] } : (value as Items), false)
   // The piece has crossed the news that this rank has done enough.
-  const reply: Reply = { results: [], time: 0, thrown: undefined, isLast: true, isFull: true }
-  connection.send(Topic.last, id, 0, reply)
+  sendLast(id, { results: [], time: 0, thrown: undefined, isLast: true, isFull: true })
 }
 
 function run(

@@ -247,6 +247,11 @@ describe('a pool that a program starts', function () {
         expect(stdout, stderr).to.equal('done\n')
       })
 
+  it('replaces a rank that has done enough, also if there is no memory for its last result @more', async () => {
+    const { stdout, stderr } = await inShell('exec timeout 100 "$@"', 'no-memory.js', 'the last result of a rank')
+    expect(stdout, stderr).to.equal('done\n')
+  })
+
   it('names the cause if there is no memory for the remote array of another host @more', async () => {
     const { stdout, stderr } = await inShell('exec timeout 100 "$@"', 'no-memory.js', 'a remote array,elsewhere')
     expect(stdout, stderr).to.equal('done\n')

@@ -12,8 +12,18 @@ export function limitMemory(bytes: number): void {
 
 /** As many servers do. */
 export const catchAll = (): void => void process.on('uncaughtException', () => {})
-export const make = (): Uint8Array => new Uint8Array(LARGE_BYTES)
 export const lengthOf = (array: Uint8Array): number => array.length
+export const pid = (): number => process.pid
+
+let onMake = (): void => {}
+
+export function make(_item?: number): Uint8Array {
+  setImmediate(onMake)
+  return new Uint8Array(LARGE_BYTES)
+}
+
+/** Its result follows the next one of `make`. */
+export const pidAfterMake = (): Promise<number> => new Promise((resolve) => (onMake = () => resolve(process.pid)))
 
 export async function makeRemote(): Promise<void> {
   await (await remoteArray(Uint8Array, LARGE_BYTES)).get(0, 1)

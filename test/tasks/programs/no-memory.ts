@@ -1,5 +1,5 @@
 // The system refuses the memory for one value: to this program for a result or a remote array, or to a rank for an argument.
-import { deepEqual, equal, match, rejects } from 'node:assert/strict'
+import { deepEqual, equal, match, notEqual, rejects } from 'node:assert/strict'
 import { startPool } from 'zmpi/pool'
 import { startSession } from 'zmpi/session'
 import { LARGE_BYTES, limitMemory, make } from './no-memory-tasks.ts'
@@ -19,15 +19,28 @@ if (what === 'a result of a session') {
   deepEqual(await session.run(() => 1), [1])
 } else {
   const url = new URL('no-memory-tasks.js', import.meta.url)
-  const { tasks } = await startPool<typeof import('./no-memory-tasks.ts')>(url, settings)
+  const limits = what === 'the last result of a rank' ? { tasksPerRank: 2 } : { concurrency: 2 }
+  const pool = await startPool<typeof import('./no-memory-tasks.ts')>(url, { ...settings, ...limits })
+  const { tasks } = pool
   if (what === 'a result') {
+    const pid = await tasks.pid()
+    limitMemory(0.8 * LARGE_BYTES)
+    const [other, refusal] = [tasks.pidAfterMake(), { code: 'ERR_RANK_FAILED', message: NO_MEMORY }]
+    await Promise.all([rejects(tasks.make(), refusal), other.then((same) => equal(same, pid))])
+    await rejects(tasks.make.map([1]), refusal)
+    equal(await tasks.pid(), pid)
+  } else if (what === 'the last result of a rank') {
+    const pid = await tasks.pid()
     limitMemory(0.8 * LARGE_BYTES)
     await rejects(tasks.make(), { code: 'ERR_RANK_FAILED', message: NO_MEMORY })
     // The next rank inherits the limit.
     limitMemory(Infinity)
+    equal(pool.state.ready, 0)
+    notEqual(await tasks.pid(), pid)
   } else if (what === 'a remote array') {
     limitMemory(0.8 * LARGE_BYTES)
     await rejects(tasks.makeRemote(), { code: 'ERR_RANK_FAILED', message: /allocation failed/ })
+    // The next rank inherits the limit.
     limitMemory(Infinity)
   } else {
     await Promise.all([tasks.catchAll(), tasks.limitMemory(0.8 * LARGE_BYTES)])

@@ -1,6 +1,9 @@
 import { expect } from 'chai'
+import { mock } from 'node:test'
 import { setImmediate } from 'node:timers/promises'
+import { readOr } from '../../../src/errors.ts'
 import { lastingPart, PoolConnection, Topic } from '../../../src/tasks/pool-connection.ts'
+import { ROOMS } from '../../../src/tasks/rooms.ts'
 
 describe('the connection between a pool and a rank', () => {
   for (const isOpen of [true, false])
@@ -51,6 +54,42 @@ describe('the connection between a pool and a rank', () => {
       for (let at = 0; at < stream.length; at += size) pool.receive(piece, stream.copy(piece, 0, at))
       expect(read).to.deep.equal(values.map((value, id) => [Topic.result, id, id / 2, value]))
     })
+
+  for (const way of ['its file', 'the stream'])
+    for (const shape of ['an array', 'an object'])
+      it(`goes on in ${way} after it had no memory for ${shape}`, () => {
+        const array = new Uint8Array(100_000).fill(7)
+        const large = shape === 'an array' ? array : { array, other: array.slice() }
+        const [results, written]: [unknown[], Buffer[]] = [[], []]
+        const pool = new PoolConnection(
+          'pool',
+          () => {},
+          (_kind, _id, _number, value) => results.push(readOr('refused', value)),
+        )
+        const rank = new PoolConnection(
+          'rank',
+          (bytes, length) => written.push(lastingPart(bytes, 0, length)),
+          () => {},
+        )
+        const offer = way === 'its file' ? rank.createFile() : undefined
+        if (offer !== undefined) pool.openFile(offer)
+        const deliver = (): number => {
+          const stream = Buffer.concat(written.splice(0))
+          for (let at = 0; at < stream.length; at += 30_000) pool.receive(stream.subarray(at, at + 30_000))
+          return stream.length
+        }
+        for (let id = 0; id < ROOMS; id++) for (const value of [large, id]) rank.send(Topic.result, id, 0, value)
+        mock.method(Buffer, 'allocUnsafeSlow', () => {
+          throw new RangeError('Array buffer allocation failed')
+        })
+        deliver()
+        mock.restoreAll()
+        rank.send(Topic.result, ROOMS, 0, large)
+        const streamed = deliver()
+        for (const side of [pool, rank]) side.close()
+        expect(results).to.deep.equal([...Array.from({ length: ROOMS }, (_, id) => ['refused', id]).flat(), large])
+        expect(streamed < array.length, 'the rooms are free again').to.equal(offer !== undefined)
+      })
 
   it('lets a rank begin only the pieces that the pool has not withdrawn, also after later ones were sent', () => {
     const ignore = (): void => {}
