@@ -26,6 +26,8 @@ export class Arrival implements Envelope {
   isFollowed = false
   /** True when the payload of an announced message was asked for before a receive matched it. */
   isFetched = false
+  /** True if its payload will never come. It holds no credit, and only keeps later messages out of its receive. */
+  isLost = false
   /** The address at which the payload may be read without asking. */
   offered: number | undefined = undefined
   /** A typed array ready to be handed out, or the bytes or the parts of a serialised value. */
@@ -48,6 +50,12 @@ export class Arrival implements Envelope {
     this.announced = announced
     this.synchronous = (flags & FLAG_SYNCHRONOUS) !== 0
     this.held = held
+  }
+
+  lose(): void {
+    this.isLost = true
+    this.announced = false
+    this.transfer = undefined
   }
 }
 

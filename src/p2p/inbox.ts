@@ -1,4 +1,9 @@
-/** Pairs messages with receives and probes. The credit of a message that waits here goes back when a receive asks for it. */
+/**
+ * Pairs messages with receives and probes. The credit of a message that waits here goes back when a receive asks for it.
+ *
+ * The payload of an announced message is lost if its sender leaves, or gives its collective up. Later messages may be here already.
+ * So the lost one keeps its place. Otherwise its receive would get the next message, or the next segment of an array.
+ */
 import type { MpiError } from '../errors.ts'
 import type { Body } from '../wire/body.ts'
 import { FLAG_FOLLOWED, FLAG_FREED, FLAG_SYNCHRONOUS, Kind, type Header } from '../wire/header.ts'
@@ -7,7 +12,8 @@ import { Arrival, keep } from './arrival.ts'
 import type { Delivery } from './delivery.ts'
 import type { Disagreement } from './disagreement.ts'
 import type { FailedCalls } from './failed-calls.ts'
-import { FINALIZED, freedMeanwhileError, isCollective, queuedText, waitText } from './operation.ts'
+import { captureCallSite, causeOfLoss, FINALIZED, freedMeanwhileError } from './operation.ts'
+import { isCollective, queuedText, waitText } from './operation.ts'
 import type { Cause, Scope, DescribedWait } from './operation.ts'
 import { MatchList } from './matching.ts'
 import type { Peer, PeerMessages } from './peer.ts'
@@ -65,6 +71,8 @@ export class Inbox implements PeerMessages {
   /** Receives that wait. None matches any of those messages. */
   readonly #posted = new MatchList<PostedReceive>(true)
   readonly #probes = new MatchList<PostedReceive>(true)
+  /** Receives of collectives whose messages were withdrawn. They wait as for a rank that has never made the call. */
+  readonly #inVain = new Set<PostedReceive>()
   readonly #freed = new FreedContexts()
   /** True once the script has ended. Only calls that it has not awaited may still post a receive. */
   #isClosing = false
@@ -91,6 +99,7 @@ export class Inbox implements PeerMessages {
       else this.#posted.add(receive)
       return false
     }
+    if (arrival.isLost) return this.#matchLost(receive, arrival)
     if (this.#isRefused(arrival)) {
       this.#endWait(receive)
       receive.reject(this.error(receive, FINALIZED))
@@ -105,6 +114,21 @@ export class Inbox implements PeerMessages {
     return true
   }
 
+  /** Fails the receive if the sender has left. Otherwise it waits, and this returns false. */
+  #matchLost(receive: PostedReceive, { source }: Arrival): boolean {
+    const { departure } = this.#peer(source)
+    if (departure === undefined) {
+      this.#inVain.add(receive)
+      return false
+    }
+    const peer = receive.scope.rankOf(source)
+    const { code, text } = causeOfLoss(peer, departure)
+    receive.site ??= captureCallSite()
+    this.#endWait(receive)
+    receive.reject(this.error(receive, { code, text: `${text} before this message had arrived`, peer }))
+    return true
+  }
+
   postProbe(probe: PostedReceive): void {
     this.#probes.add(probe)
   }
@@ -116,7 +140,8 @@ export class Inbox implements PeerMessages {
 
   /** Takes a receive or probe back. Returns false if it has been matched. Then it completes. */
   cancel(receive: PostedReceive): boolean {
-    if (!(receive.wanted === 'envelope' ? this.#probes : this.#posted).remove(receive)) return false
+    const list = receive.wanted === 'envelope' ? this.#probes : this.#posted
+    if (!list.remove(receive) && !this.#inVain.delete(receive)) return false
     this.#endWait(receive)
     return true
   }
@@ -166,18 +191,24 @@ export class Inbox implements PeerMessages {
     return undefined
   }
 
-  /** The sender has taken back a message. If it was matched, its receive waits again, before all that were posted later. */
+  /**
+   * The sender has taken back a message. If it was matched, its receive waits again, before all that were posted later. In a collective,
+   * no later message may take its place.
+   */
   withdrawn(peer: Peer, id: number): void {
     const arrival = peer.transfers.withdrawn(id)
     if (arrival === undefined) return
     const receive = arrival.transfer?.receive
+    const isOfCall = arrival.signature !== 0
     if (receive === undefined) {
-      this.unexpected.remove(arrival)
+      if (isOfCall) arrival.lose()
+      else this.unexpected.remove(arrival)
       peer.window.oweAnnouncement()
       return
     }
     const { expired, context, scope } = receive
-    if (expired === undefined && !this.#freed.has(context)) return void this.post(receive, true)
+    if (expired === undefined && !this.#freed.has(context))
+      return void (isOfCall ? this.#inVain.add(receive) : this.post(receive, true))
     this.#endWait(receive)
     receive.reject(expired === undefined ? freedMeanwhileError(receive, scope) : this.error(receive, expired))
   }
@@ -194,14 +225,17 @@ export class Inbox implements PeerMessages {
     return waitText(waiting, cause, queued, site)
   }
 
-  /** Fails all that was posted and is hopeless now, and forgets what a peer has only announced. */
+  /** Fails all that was posted and is hopeless now, and forgets what a peer has only announced, unless a later message is here. */
   abandon(
     peer: number | undefined,
     isHopeless: (receive: PostedReceive) => boolean,
     error: (receive: PostedReceive) => Error,
   ): void {
-    for (const arrival of [...this.unexpected])
-      if (arrival.announced && arrival.source === peer) this.unexpected.remove(arrival)
+    const contextsOfLater = new Set<number>()
+    for (const arrival of [...this.unexpected].filter(({ source }) => source === peer).toReversed())
+      if (!arrival.announced) contextsOfLater.add(arrival.context)
+      else if (contextsOfLater.has(arrival.context)) arrival.lose()
+      else this.unexpected.remove(arrival)
     for (const receive of [...this.waiting()])
       if (isHopeless(receive) && this.cancel(receive)) receive.reject(error(receive))
   }
@@ -213,12 +247,13 @@ export class Inbox implements PeerMessages {
       this.unexpected.remove(arrival)
       this.#drop(arrival)
     }
-    return [...this.#posted].filter((receive) => isOfThem(receive) && this.cancel(receive))
+    return [...this.#posted, ...this.#inVain].filter((receive) => isOfThem(receive) && this.cancel(receive))
   }
 
   /** Ends a context: its receives and probes fail, its messages are dropped, and their senders get an error if they still wait. */
   forget(context: number, scope: Scope): void {
-    for (const receive of [...this.#posted.forget(context), ...this.#probes.forget(context)]) {
+    const inVain = [...this.#inVain].filter((receive) => receive.context === context && this.#inVain.delete(receive))
+    for (const receive of [...this.#posted.forget(context), ...this.#probes.forget(context), ...inVain]) {
       this.#endWait(receive)
       receive.reject(freedMeanwhileError(receive, scope))
     }
@@ -247,6 +282,7 @@ export class Inbox implements PeerMessages {
   *waiting(): IterableIterator<PostedReceive> {
     yield* this.#posted
     yield* this.#probes
+    yield* this.#inVain
   }
 
   dropped(): Iterable<Dropped> {
@@ -284,7 +320,7 @@ export class Inbox implements PeerMessages {
     const { source, bytes, id, announced, synchronous, signature, isFetched } = arrival
     // The program does not know the messages of collectives.
     if (signature === 0) this.#freed.count(arrival)
-    if (this.#isRefused(arrival)) return
+    if (arrival.isLost || this.#isRefused(arrival)) return
     const peer = this.#peer(source)
     if (isFetched) {
       // Its payload was asked for and will arrive. Then the sender gets `done`.

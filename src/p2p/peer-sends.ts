@@ -220,10 +220,12 @@ export class PeerSends {
   cancel(send: Outgoing, error: (fate: string) => Error): void {
     // A receive has matched it, and its payload is being read: it completes.
     if (send.isMoving) return
-    if (send.id === 0 && this.#waiting.remove(send)) {
+    if (send.id === 0) {
+      this.#withdraw(send, error(WITHDRAWN))
+      if (send.signature !== 0) return this.#drain()
+      this.#waiting.remove(send)
       this.#open.over(send)
       this.#keepOrder()
-      send.reject(error(WITHDRAWN))
     } else if (!send.isIntact) this.#withdraw(send, spoiledError(send, this.#sites.of(send)))
     else if (send.hasLeft) send.reject(error(KEPT))
     else if (this.#open.reserve(send)) {
@@ -289,7 +291,7 @@ export class PeerSends {
   /** Sends that are not over, whether or not their promises have resolved. */
   *[Symbol.iterator](): IterableIterator<Outgoing> {
     for (const send of this.#announced.values()) if (!send.isWithdrawn) yield send
-    yield* this.#waiting
+    for (const send of this.#waiting) if (!send.isWithdrawn) yield send
   }
 
   get #isOpening(): boolean {
@@ -323,11 +325,8 @@ export class PeerSends {
   #start(send: Outgoing): boolean {
     const connection = this.#connection
     const { context, tag, type, bytes, signature, body } = send
-    if (!send.isIntact) {
-      this.#open.over(send)
-      send.reject(spoiledError(send, this.#sites.of(send)))
-      return true
-    }
+    if (!send.isWithdrawn && !send.isIntact) this.#withdraw(send, spoiledError(send, this.#sites.of(send)))
+    if (send.isWithdrawn) return this.#startWithdrawn(send)
     if (bytes > connection.eagerLimit || this.#isStalled) return this.#announce(send)
     // Earlier payloads get credit first. If later messages held it, each earlier one would take a round trip.
     if (this.#small.size > 0 || !connection.window.takeEager(bytes)) return this.#isCreditHeld && this.#announce(send)
@@ -341,6 +340,17 @@ export class PeerSends {
       this.#open.over(send)
       send.resolve()
     }
+    return true
+  }
+
+  /** The receiver of a collective must learn which message it lacks. Otherwise it would take the next segment for this one. */
+  #startWithdrawn(send: Outgoing): boolean {
+    if (send.signature === 0) this.#open.over(send)
+    else if (this.#connection.window.takeAnnouncement()) {
+      this.#number(send)
+      this.#connection.announce(send, false)
+      this.#connection.withdraw(send.id)
+    } else return false
     return true
   }
 
@@ -530,12 +540,12 @@ export class PeerSends {
     this.#connection.signal(Kind.expose, id, 0, address, flags)
   }
 
-  /** Takes back an announced message. The receiver goes on as if it had never been announced, and answers with `done`. */
+  /** Takes back a message. If it was announced, the receiver answers with `done`. */
   #withdraw(send: Outgoing, error: Error): void {
     send.isWithdrawn = true
     this.#small.delete(send)
     this.#open.discard(send)
-    this.#connection.withdraw(send.id)
+    if (send.id !== 0) this.#connection.withdraw(send.id)
     send.reject(error)
   }
 

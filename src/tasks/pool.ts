@@ -8,6 +8,7 @@
 import { availableParallelism } from 'node:os'
 import { relative } from 'node:path'
 import { session } from '../bootstrap/world.ts'
+import { isDepartureError } from '../errors.ts'
 import { isPromise } from '../globals.ts'
 import { allowFailure, ANY_SOURCE, finalize, MpiError, PROC_NULL, world, type Communicator } from '../index.ts'
 import { Link } from '../linked-list.ts'
@@ -106,7 +107,7 @@ export async function pool(
     // Ranks that are busy with what nobody waits for would not notice the end: zmpirun ends them.
     process.prependListener('beforeExit', () => {
       if (!dealer.isBusy || dealer.isNeeded) return
-      while (ranks.tryReceive(ANY_SOURCE, REPLY) !== undefined);
+      dropReplies(ranks, ANY_SOURCE)
       process.exit()
     })
     return remotes
@@ -171,6 +172,7 @@ function workerOn(ranks: Communicator, rank: number, dealer: Dealer, tasks: Task
       } catch (error) {
         if (!(error instanceof MpiError)) throw error
         if (error.code !== 'ERR_TIMEOUT') {
+          if (error.code === 'ERR_RANK_FAILED') dropReplies(ranks, rank)
           const [, how = error.message] = /: rank \d+ (?:has failed \((.*)\))?/s.exec(error.message) ?? []
           return void dealer.died(worker, how, { hasBegun: await hasBegun })
         }
@@ -196,6 +198,16 @@ function workerOn(ranks: Communicator, rank: number, dealer: Dealer, tasks: Task
     },
   }
   return worker
+}
+
+/** Takes the replies that are here, so that zmpirun does not warn of them. Those of a dead rank may lie behind one that was lost. */
+function dropReplies(ranks: Communicator, source: number): void {
+  for (;;)
+    try {
+      if (ranks.tryReceive(source, REPLY) === undefined) return
+    } catch (error) {
+      if (!isDepartureError(error)) return
+    }
 }
 
 /** Counts the time of tasks behind which further tasks have waited. After some seconds, more ranks are worth a line. */

@@ -100,8 +100,9 @@ function messageStep(plan: Plan, tag: number): Step {
               tell(`missed message ${next} of tag ${tag} from ${sender}${source === sender ? '' : ' by a wildcard'}`)
             throw error
           }))
-        next = lengths.findIndex((_, index) => index >= next && isDeepStrictEqual(value, valueOf(index)))
-        if (next === -1) throw new Error('a wrong message')
+        const found = lengths.findIndex((_, index) => index >= next && isDeepStrictEqual(value, valueOf(index)))
+        if (found === -1) throw new Error('a wrong message')
+        for (; next < found; next++) tell(`missed message ${next} of tag ${tag} from ${sender}`)
       }
     }
     const sends = lengths.map(async (_, index) => {
@@ -152,8 +153,8 @@ export async function startSteps(plan: Plan, steps: readonly Step[], comm: Commu
 }
 
 /**
- * A message is lost if its send has resolved, but its receiver has missed it because the sender had ended. A rank that dies may lose
- * messages. Only a wildcard may then say that its senders have ended, because other ranks may have ended well.
+ * A message is lost if its send has resolved, but its receiver has got a later one, or has heard that the sender had ended. A rank that
+ * dies may lose messages. Only a wildcard may then say that its senders have ended, because other ranks may have ended well.
  */
 export function problemOf(events: readonly string[]): string | undefined {
   const isLost = (event: string): boolean => {

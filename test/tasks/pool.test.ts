@@ -20,6 +20,12 @@ describe('a pool', function () {
       expect(job.code).to.equal(0)
     })
 
+  it('gives no item the result of another one if a rank dies with a long reply @more', async () => {
+    const { code, stdout, stderr } = await zmpirun(['-n', '2', '--no-label', program('lost-reply.ts')])
+    expect({ code, stdout }, stderr).to.deep.equal({ code: 0, stdout: 'done\n' })
+    expect(stderr).not.to.include('nobody received')
+  })
+
   it('ends well by process.exit while large calls are under way @more', async () => {
     expect(await zmpirun(['-n', '3', '--strict', program('exits-early.ts')])).to.include({ code: 0, stderr: '' })
   })
