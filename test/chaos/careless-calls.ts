@@ -74,6 +74,17 @@ function limitedStep({ random, size, lengths }: Plan): Step {
   }
 }
 
+/** On several hosts, the array travels in segments, of which only the last one is short. */
+function segmentedStep({ random, size }: Plan): Step {
+  const root = random.below(size)
+  return async (comm, signal) => {
+    const all = Int32Array.from({ length: size * 32_768 + 3 }, (_, index) => index)
+    const target = comm.rank === root ? all.slice() : new Int32Array(all.length)
+    await comm.broadcastInto(target, root, { signal })
+    expectEqual(target, all, 'broadcastInto with a signal')
+  }
+}
+
 /** Each rank sends some messages to one neighbour, and asks for those of the other in one of several ways. */
 function messageStep(plan: Plan, tag: number): Step {
   const { random, size, mayBeStuck, pause, tell } = plan
@@ -122,7 +133,7 @@ function chooseStep(plan: Plan, number: number): Step {
     return async (comm, signal) => step(await comm.duplicate(), signal)
   }
   if (random.chance(0.4)) return collectiveStep(plan, number)
-  if (random.chance(0.15)) return limitedStep(plan)
+  if (random.chance(0.25)) return random.pick([limitedStep, segmentedStep])(plan)
   return random.chance(0.1) ? async (comm) => comm.free() : messageStep(plan, number)
 }
 

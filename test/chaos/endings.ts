@@ -57,11 +57,12 @@ function chooseNetwork(random: Random): { open: OpenNetwork; endings: readonly E
 }
 
 function chooseOptions({ random, size, mayBeStuck }: Plan): JobOptions {
+  const hostOf = random.pick([(rank: number) => rank >> 1, (rank: number) => rank % 2, (rank: number) => rank])
   return {
     windowBytes: random.pick([2048, 16_384, 1 << 20]),
     windowSlots: mayBeStuck && random.chance(0.5) ? 4 : 65_536,
     budgetBytes: random.pick([0, 20_000, 1 << 27]),
-    ...(random.chance(0.2) ? { hosts: Array.from({ length: size }, (_, rank) => rank >> 1) } : {}),
+    ...(random.chance(0.4) ? { hosts: Array.from({ length: size }, (_, rank) => hostOf(rank)) } : {}),
   }
 }
 
@@ -76,6 +77,8 @@ export async function runEnding(seed: number): Promise<string | undefined> {
   const random = new Random(seed)
   const [size, { open, endings }] = [2 + random.below(4), chooseNetwork(random)]
   const [mayDisagree, mayBeStuck] = [random.chance(0.5), random.chance(0.25)]
+  /** The share of ranks that finalize. */
+  const orderly = random.pick([0.8, 0.4])
   const events: string[] = []
   const tell = (event: string): void => void events.push(event)
   const plan: Plan = { random, size, lengths: MEMORY_LENGTHS, mayDisagree, mayBeStuck, pause: turns, tell }
@@ -89,7 +92,7 @@ export async function runEnding(seed: number): Promise<string | undefined> {
   const steps = chooseSteps(plan)
   const run = async (comm: Communicator): Promise<void> => {
     const calls = await startSteps(plan, steps, comm)
-    const how = random.chance(0.8) ? 'finalizes' : random.pick(endings)
+    const how = random.chance(orderly) ? 'finalizes' : random.pick(endings)
     ending.add(comm.rank)
     tell(`rank ${comm.rank} ${how}`)
     await end(job, job.endpoints[comm.rank] as Endpoint, how, random).catch((error: unknown) => noteError(plan, error))
