@@ -384,6 +384,8 @@ export class Endpoint implements Receiver {
     await Promise.all([...this.peers].map((peer) => peer.flush()))
     await this.#board?.concluded()
     await this.disagreement.concluded()
+    // A collective that nobody has awaited may have gone on. Its receivers may still read the program's memory.
+    while (this.#open.size > 0) await this.#open.drained()
     this.#outstanding.end()
     for (const { rank, departure, hasTakenAll, messagesSent, piecesSent } of this.peers)
       if (departure?.how === 'failed' && !hasTakenAll && messagesSent > piecesSent)

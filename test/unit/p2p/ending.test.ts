@@ -52,6 +52,25 @@ for (const when of ['before', 'after'])
     })
   })
 
+describe('a collective that nobody has awaited', () => {
+  it('keeps its rank from ending while a peer reads the array of a later step', async () => {
+    const rank = new RankWithPeer(new SilentTransport())
+    await rank.send('something to confirm')
+    let hasEnded = false
+    const ended = rank.endpoint.finish().then(() => (hasEnded = true))
+    await turn()
+    const { context, tag, signature } = CALL
+    const sent = rank.endpoint.send(PEER, context, tag, new Uint8Array(1 << 18), signature, false, scope, 'allreduce')
+    const peerId = rank.sent(Kind.announce)[0]?.id ?? 0
+    rank.arrive({ kind: Kind.grant, id: 9, peerId })
+    rank.arrive({ kind: Kind.flushed })
+    await turn()
+    expect(hasEnded).to.equal(false)
+    rank.arrive({ kind: Kind.done, peerId })
+    await Promise.all([sent, ended])
+  })
+})
+
 describe('a rank that has given up its operations', () => {
   it('ignores its own answers to them', async () => {
     const { endpoint } = new RankWithPeer(new SilentTransport())
