@@ -95,6 +95,8 @@ function messageStep(plan: Plan, tag: number): Step {
   return async (comm, signal) => {
     const sender = (comm.rank + size - shift) % size
     const source = random.chance(0.2) ? ANY_SOURCE : sender
+    // If all other ranks have left, a wildcard does not wait until this rank has credit for a message to itself.
+    const mayLackCredit = mayBeStuck && sender === comm.rank
     const receive = async (): Promise<unknown> => {
       if (isObject || random.chance(0.5)) return comm.receive(source, { tag, signal })
       const target = new Int32Array(Math.max(...lengths))
@@ -107,7 +109,7 @@ function messageStep(plan: Plan, tag: number): Step {
         const value =
           (random.chance(0.3) ? comm.tryReceive(source, { tag })?.value : undefined) ??
           (await receive().catch((error: unknown) => {
-            if (isMpiError(error) && error.code === 'ERR_RANK_EXITED')
+            if (isMpiError(error) && error.code === 'ERR_RANK_EXITED' && !mayLackCredit)
               tell(`missed message ${next} of tag ${tag} from ${sender}${source === sender ? '' : ' by a wildcard'}`)
             throw error
           }))
