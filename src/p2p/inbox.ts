@@ -231,11 +231,14 @@ export class Inbox implements PeerMessages {
     isHopeless: (receive: PostedReceive) => boolean,
     error: (receive: PostedReceive) => Error,
   ): void {
-    const contextsOfLater = new Set<number>()
-    for (const arrival of [...this.unexpected].filter(({ source }) => source === peer).toReversed())
-      if (!arrival.announced) contextsOfLater.add(arrival.context)
-      else if (contextsOfLater.has(arrival.context)) arrival.lose()
+    const arrivals = [...this.unexpected].filter(({ source }) => source === peer)
+    /** By context, the index of the latest whole message. */
+    const latest = new Map(arrivals.flatMap(({ announced, context }, index) => (announced ? [] : [[context, index]])))
+    for (const [index, arrival] of arrivals.entries()) {
+      if (!arrival.announced) continue
+      if (index < (latest.get(arrival.context) ?? 0)) arrival.lose()
       else this.unexpected.remove(arrival)
+    }
     for (const receive of [...this.waiting()])
       if (isHopeless(receive) && this.cancel(receive)) receive.reject(error(receive))
   }
