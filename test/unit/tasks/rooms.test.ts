@@ -1,7 +1,9 @@
 import { readFileSync, statSync } from 'node:fs'
+import { mock } from 'node:test'
 import { expect } from 'chai'
 import { RoomFile, ROOMS } from '../../../src/tasks/rooms.ts'
 import { encodeRecord } from '../../../src/tasks/values.ts'
+import { loadNative, type Native } from '../../../src/transport/native.ts'
 
 describe('the rooms of a pool', () => {
   for (const [bytes, count, kept] of [
@@ -22,6 +24,24 @@ describe('the rooms of a pool', () => {
       file.close()
       expect((512 * blocks) / 1e6).to.be.closeTo(kept, 1)
     })
+
+  it('stay free if the process has no addresses left for them', () => {
+    const file = RoomFile.create()
+    expect(file !== undefined, 'only Linux has such files').to.equal(process.platform === 'linux')
+    if (file === undefined) return
+    const record = encodeRecord(new Uint8Array(100_000))
+    const refusal = mock.method(loadNative() as Native, 'mapOver', () => {
+      throw new Error('no addresses')
+    })
+    try {
+      expect(() => file.store(record)).to.throw('no addresses')
+      refusal.mock.restore()
+      expect(file.store(record)).to.equal(1)
+    } finally {
+      refusal.mock.restore()
+      file.close()
+    }
+  })
 
   it('carry long values of changing lengths, soon without a read or write, also after another file has been closed', () => {
     /** Bytes that system calls have read and written for this process. */
