@@ -66,16 +66,14 @@ for (const { name, open } of NETWORKS) {
 
   describe(`a broadcast that has lost a segment: ${name}`, () => {
     /** Rank 1 is the root, and rank 0 is next in the chain. The last segment is short. */
-    const [LENGTH, NONE] = [
-      2 * 256 * 1024 + 8,
-      { budgetBytes: 0, windowBytes: 1 << 17, algorithms: { broadcast: 'chain' } } as const,
-    ]
+    const LENGTH = 2 * 256 * 1024 + 8
+    const CHAIN_WITHOUT_BUFFER = { budgetBytes: 0, windowBytes: 1 << 17, algorithms: { broadcast: 'chain' } } as const
     const filled = (): Uint8Array => new Uint8Array(LENGTH).fill(1)
 
     afterEach(() => job.abandon())
 
     async function startPair(options?: JobOptions): Promise<readonly [late: Communicator, root: Communicator]> {
-      await start({ ...NONE, ...options })
+      await start({ ...CHAIN_WITHOUT_BUFFER, ...options })
       return (await Promise.all([receiver.subset([0, 1]), sender.subset([0, 1])])) as [Communicator, Communicator]
     }
 

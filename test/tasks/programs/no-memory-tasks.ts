@@ -16,8 +16,12 @@ export const lengthOf = (array: Uint8Array): number => array.length
 export const pid = (): number => process.pid
 
 let onMake = (): void => {}
+let made = 0
+
+export const countMade = (): number => made
 
 export function make(_item?: number): Uint8Array {
+  made++
   setImmediate(onMake)
   return new Uint8Array(LARGE_BYTES)
 }

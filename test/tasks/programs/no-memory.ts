@@ -27,8 +27,8 @@ if (what === 'a result of a session') {
     limitMemory(0.8 * LARGE_BYTES)
     const [other, refusal] = [tasks.pidAfterMake(), { code: 'ERR_RANK_FAILED', message: NO_MEMORY }]
     await Promise.all([rejects(tasks.make(), refusal), other.then((same) => equal(same, pid))])
-    await rejects(tasks.make.map([1]), refusal)
-    equal(await tasks.pid(), pid)
+    await rejects(tasks.make.map([1], { retries: 1 }), refusal)
+    deepEqual([await tasks.pid(), await tasks.countMade()], [pid, 2])
   } else if (what === 'the last result of a rank') {
     const pid = await tasks.pid()
     limitMemory(0.8 * LARGE_BYTES)

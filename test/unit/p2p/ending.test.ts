@@ -52,6 +52,18 @@ for (const when of ['before', 'after'])
     })
   })
 
+describe('a collective that its sender has given up', () => {
+  it('gives no later message to a receive that had asked for the withdrawn one', async () => {
+    const rank = new RankWithPeer(new SilentTransport())
+    const outcome = codeOf(receiveOf(rank))
+    rank.arrive(LONG_MESSAGE)
+    rank.arrive({ ...CALL, kind: Kind.eager, type: 1 })
+    rank.arrive({ kind: Kind.refuse, id: LONG_MESSAGE.id })
+    rank.endpoint.departed(PEER, { how: 'ended', detail: '' })
+    expect(await outcome).to.equal('ERR_RANK_EXITED')
+  })
+})
+
 describe('a collective that nobody has awaited', () => {
   it('keeps its rank from ending while a peer reads the array of a later step', async () => {
     const rank = new RankWithPeer(new SilentTransport())
