@@ -72,7 +72,7 @@ export class Inbox implements PeerMessages {
   readonly #posted = new MatchList<PostedReceive>(true)
   readonly #probes = new MatchList<PostedReceive>(true)
   /** Receives of collectives whose messages were withdrawn. They wait as for a rank that has never made the call. */
-  readonly #inVain = new Set<PostedReceive>()
+  readonly #ofWithdrawn = new Set<PostedReceive>()
   readonly #freed = new FreedContexts()
   /** True once the script has ended. Only calls that it has not awaited may still post a receive. */
   #isClosing = false
@@ -118,7 +118,7 @@ export class Inbox implements PeerMessages {
   #matchLost(receive: PostedReceive, { source }: Arrival): boolean {
     const { departure } = this.#peer(source)
     if (departure === undefined) {
-      this.#inVain.add(receive)
+      this.#ofWithdrawn.add(receive)
       return false
     }
     const peer = receive.scope.rankOf(source)
@@ -141,7 +141,7 @@ export class Inbox implements PeerMessages {
   /** Takes a receive or probe back. Returns false if it has been matched. Then it completes. */
   cancel(receive: PostedReceive): boolean {
     const list = receive.wanted === 'envelope' ? this.#probes : this.#posted
-    if (!list.remove(receive) && !this.#inVain.delete(receive)) return false
+    if (!list.remove(receive) && !this.#ofWithdrawn.delete(receive)) return false
     this.#endWait(receive)
     return true
   }
@@ -208,7 +208,7 @@ export class Inbox implements PeerMessages {
     }
     const { expired, context, scope } = receive
     if (expired === undefined && !this.#freed.has(context))
-      return void (isOfCall ? this.#inVain.add(receive) : this.post(receive, true))
+      return void (isOfCall ? this.#ofWithdrawn.add(receive) : this.post(receive, true))
     this.#endWait(receive)
     receive.reject(expired === undefined ? freedMeanwhileError(receive, scope) : this.error(receive, expired))
   }
@@ -250,13 +250,15 @@ export class Inbox implements PeerMessages {
       this.unexpected.remove(arrival)
       this.#drop(arrival)
     }
-    return [...this.#posted, ...this.#inVain].filter((receive) => isOfThem(receive) && this.cancel(receive))
+    return [...this.#posted, ...this.#ofWithdrawn].filter((receive) => isOfThem(receive) && this.cancel(receive))
   }
 
   /** Ends a context: its receives and probes fail, its messages are dropped, and their senders get an error if they still wait. */
   forget(context: number, scope: Scope): void {
-    const inVain = [...this.#inVain].filter((receive) => receive.context === context && this.#inVain.delete(receive))
-    for (const receive of [...this.#posted.forget(context), ...this.#probes.forget(context), ...inVain]) {
+    const others = [...this.#ofWithdrawn].filter(
+      (receive) => receive.context === context && this.#ofWithdrawn.delete(receive),
+    )
+    for (const receive of [...this.#posted.forget(context), ...this.#probes.forget(context), ...others]) {
       this.#endWait(receive)
       receive.reject(freedMeanwhileError(receive, scope))
     }
@@ -285,7 +287,7 @@ export class Inbox implements PeerMessages {
   *waiting(): IterableIterator<PostedReceive> {
     yield* this.#posted
     yield* this.#probes
-    yield* this.#inVain
+    yield* this.#ofWithdrawn
   }
 
   dropped(): Iterable<Dropped> {

@@ -311,7 +311,7 @@ export class RankProcess implements Worker {
   }
 }
 
-/** What the head of a message tells about a piece, if the pool cannot read the value. Undefined if the message is no reply. */
+/** Makes a reply from the head of a message whose value the pool cannot read. Returns undefined if the message is no reply. */
 function unreadReply(kind: number, number: number, unread: Error): Reply | undefined {
   const reply = { results: [], time: 0, thrown: undefined, unread, isLast: kind !== Topic.reply }
   if (kind === Topic.result || kind === Topic.reply) return reply

@@ -22,7 +22,7 @@ export interface Reply {
   readonly time: number
   /** The error of the item after them, if it has thrown one. */
   readonly thrown: Thrown | undefined
-  /** Why this process could not read the results. Then there are none. */
+  /** This error has kept the pool from reading the results. Then there are none. */
   readonly unread?: Error
   /** The worker does no more for this piece. It may have left items. */
   readonly isLast: boolean
