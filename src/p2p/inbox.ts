@@ -183,8 +183,10 @@ export class Inbox implements PeerMessages {
     arrival.isFollowed = isFollowed
     const isRefused = receive === undefined && this.#isClosing && !this.#isUnwanted(arrival)
     if (!isRefused) peer.transfers.announced(arrival)
-    if (receive !== undefined) peer.transfers.grant(receive, arrival)
-    else {
+    if (receive !== undefined) {
+      receive.mayLoseTarget ||= this.#isClosing
+      peer.transfers.grant(receive, arrival)
+    } else {
       if (isRefused) peer.signal(Kind.refuse, 0, arrival.id)
       this.#queue(arrival)
     }

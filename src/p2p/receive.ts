@@ -26,7 +26,10 @@ export class PostedReceive implements Pattern {
   site: CallSite | undefined = undefined
   /** The call of a collective that must know if this receive fails. If it returns a promise, the receive rejects when that does. */
   collective: { failed(error: unknown, call: number): Promise<never> | undefined } | undefined = undefined
-  /** A timeout or a signal may end another operation of its call. Then no peer is invited to write the target: the error would wait for it. */
+  /**
+   * If true, no peer is invited to write the target. A timeout or a signal may end another operation of its call, whose error would wait
+   * for that peer. Or this rank has begun to end, and does not wait for that peer.
+   */
   mayLoseTarget = false
   /** Its timeout or signal has fired while its message was on its way. */
   expired: Cause | undefined = undefined

@@ -4,8 +4,9 @@ import { FINALIZED } from '../../../src/p2p/operation.ts'
 import { PostedReceive } from '../../../src/p2p/receive.ts'
 import { within } from '../../../src/wait-limits.ts'
 import { FLAG_NOTICE, Kind } from '../../../src/wire/header.ts'
+import { rawCodeOf } from '../../../src/wire/payload.ts'
 import { codeOf, textOf } from '../../support/on-board.ts'
-import { PEER, RankWithPeer, scope } from '../../support/scripted-peer.ts'
+import { PEER, RankWithPeer, scope, TAG } from '../../support/scripted-peer.ts'
 import { SilentTransport } from '../../support/silent-transport.ts'
 
 const CALL = { context: 1, tag: 4, signature: 77 }
@@ -80,6 +81,30 @@ describe('a collective that nobody has awaited', () => {
     expect(hasEnded).to.equal(false)
     rank.arrive({ kind: Kind.done, peerId })
     await Promise.all([sent, ended])
+  })
+})
+
+describe('a receive into an array that nobody has awaited', () => {
+  class Inviting extends SilentTransport {
+    invitations = 0
+
+    override invite(): undefined {
+      this.invitations++
+    }
+  }
+
+  it('invites no peer to write there once its rank has begun to end', async () => {
+    const rank = new RankWithPeer(new Inviting())
+    const outcomes = [1, 2].map(() => codeOf(rank.receive(new Uint8Array(LONG_MESSAGE.bytes))))
+    const message = { ...LONG_MESSAGE, context: 0, tag: TAG, signature: 0, type: rawCodeOf(new Uint8Array(0)) ?? 0 }
+    rank.arrive(message)
+    expect(rank.transport.invitations).to.equal(1)
+    void rank.endpoint.finish()
+    rank.arrive({ ...message, id: message.id + 1 })
+    expect(rank.sent(Kind.grant)).to.have.length(2)
+    expect(rank.transport.invitations).to.equal(1)
+    rank.endpoint.giveUp(FINALIZED)
+    expect(await Promise.all(outcomes)).to.deep.equal(['ERR_FREED', 'ERR_FREED'])
   })
 })
 
