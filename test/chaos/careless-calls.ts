@@ -1,10 +1,10 @@
 /**
  * The calls of a careless program. Its ranks give calls up, disagree on collectives, free communicators, and do not await everything. Any
- * call may fail. But no call may return a wrong result or lose a message.
+ * call may fail. But no call may return a wrong result, lose a message, or use an array after it has settled.
  */
 import { setImmediate as turn, setTimeout as sleep } from 'node:timers/promises'
 import { inspect, isDeepStrictEqual } from 'node:util'
-import { ANY_SOURCE, isMpiError, Op, type Communicator } from '../../src/index.ts'
+import { ANY_SOURCE, isMpiError, type Communicator } from '../../src/index.ts'
 import { TICK } from '../../src/p2p/outgoing.ts'
 import type { Random } from '../support/random.ts'
 import { COLLECTIVES, inputOf } from './collectives.ts'
@@ -33,6 +33,55 @@ export interface Plan {
   readonly tell: (event: string) => void
 }
 
+/** What a program writes into an array whose call has settled. */
+const REUSED = -7
+
+type Method = (...values: unknown[]) => unknown
+
+/**
+ * Overwrites the arguments and the result of each call as soon as it has settled. A rank that still reads them then sends a wrong value.
+ * `check` tells whether it still writes them. The caller has copies, so it notices none of this.
+ */
+export class Reuse {
+  /** Set when a rank dies or exits in the process of the other ranks. They may still read its memory, which must stay as it is. */
+  isOver = false
+  readonly #reused: (readonly [call: string, array: Int32Array])[] = []
+
+  wrap(comm: Communicator): Communicator {
+    return new Proxy(comm, {
+      get: (_, name: keyof Communicator): unknown => {
+        const member: unknown = Reflect.get(comm, name)
+        if (typeof member !== 'function') return member
+        if (name === 'duplicate') return async () => this.wrap(await comm.duplicate())
+        return (...values: unknown[]) => this.#call(String(name), member.bind(comm) as Method, values)
+      },
+    })
+  }
+
+  check({ tell }: Plan): void {
+    for (const [call, array] of this.#reused)
+      if (array.some((element) => element !== REUSED)) tell(`problem: ${call} wrote an array after it had settled`)
+  }
+
+  #call(name: string, method: Method, values: readonly unknown[]): unknown {
+    const copies = values.map((value) => (value instanceof Int32Array ? value.slice() : value))
+    const outcome = method(...copies)
+    if (!(outcome instanceof Promise)) return outcome
+    const reuse = (result?: unknown): unknown => {
+      const kept = structuredClone(result)
+      for (const [index, value] of values.entries())
+        if (value instanceof Int32Array) value.set(copies[index] as Int32Array)
+      for (const array of [...copies, result].flat())
+        if (array instanceof Int32Array && !this.isOver) this.#reused.push([name, array.fill(REUSED)])
+      return kept
+    }
+    return outcome.then(reuse, (error: unknown) => {
+      reuse()
+      throw error
+    })
+  }
+}
+
 export async function turns(count: number): Promise<void> {
   for (let left = count; left > 0; left--) await turn()
 }
@@ -42,13 +91,14 @@ function expectEqual(actual: unknown, expected: unknown, what: string): void {
 }
 
 function collectiveStep({ random, size, lengths, mayDisagree }: Plan, number: number): Step {
-  const length = random.pick(lengths)
+  const length = random.chance(0.1) ? LONG : random.pick(lengths)
   const choose = (): { name: string; root: number } => ({ name: random.pick(NAMES), root: random.below(size) })
   const [usual, odd] = [choose(), choose()]
   const choices = Array.from({ length: size }, () => (mayDisagree && random.chance(0.25) ? odd : usual))
   const input = (member: number): Int32Array => inputOf(0, number, member, length)
-  return async (comm) => {
-    const details = { ...(choices[comm.rank] as typeof usual), length, makes: [], colors: [], keys: [] }
+  return async (comm, signal) => {
+    const options = signal && { signal }
+    const details = { ...(choices[comm.rank] as typeof usual), length, makes: [], colors: [], keys: [], options }
     const { call, result } = COLLECTIVES[details.name] as (typeof COLLECTIVES)[string]
     const outcome = await call(comm, input(comm.rank), details)
     expectEqual(
@@ -60,17 +110,6 @@ function collectiveStep({ random, size, lengths, mayDisagree }: Plan, number: nu
       ),
       details.name,
     )
-  }
-}
-
-function limitedStep({ random, size, lengths }: Plan): Step {
-  const [length, isInPlace] = [random.pick([...lengths, LONG]), random.chance(0.5)]
-  return async (comm, signal) => {
-    const ones = new Int32Array(length).fill(1)
-    const sum = await (isInPlace
-      ? comm.allreduceInto(ones, Op.sum, { signal })
-      : comm.allreduce(ones, Op.sum, { signal }))
-    expectEqual(sum ?? ones, new Int32Array(length).fill(size), 'allreduce with a signal')
   }
 }
 
@@ -134,8 +173,8 @@ function chooseStep(plan: Plan, number: number): Step {
     const step = chooseStep(plan, number)
     return async (comm, signal) => step(await comm.duplicate(), signal)
   }
-  if (random.chance(0.4)) return collectiveStep(plan, number)
-  if (random.chance(0.25)) return random.pick([limitedStep, segmentedStep])(plan)
+  if (random.chance(0.5)) return collectiveStep(plan, number)
+  if (random.chance(0.15)) return segmentedStep(plan)
   return random.chance(0.1) ? async (comm) => comm.free() : messageStep(plan, number)
 }
 

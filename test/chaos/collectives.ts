@@ -1,13 +1,15 @@
 /** The collectives that chaos programs call: how each is called, and what it must yield by the plain definition. */
-import { Op, type Communicator } from '../../src/index.ts'
+import { Op, type CollectiveOptions, type Communicator } from '../../src/index.ts'
 import type { CollectiveCall } from './program.ts'
 
 /** Which members a rank's result depends on: a rank may be done as soon as these have called. */
 export type Needs = 'all' | 'root' | 'atRootAll' | 'lower'
 
+type LimitedCall = CollectiveCall & { readonly options?: CollectiveOptions | undefined }
+
 interface Definition {
   readonly needs: Needs
-  readonly call: (comm: Communicator, input: Int32Array, call: CollectiveCall) => Promise<unknown>
+  readonly call: (comm: Communicator, input: Int32Array, call: LimitedCall) => Promise<unknown>
   /** The result of `rank` for all ranks' inputs. */
   readonly result: (inputs: readonly Int32Array[], rank: number, call: CollectiveCall) => unknown
 }
@@ -27,77 +29,89 @@ const atRoot = <T>(rank: number, { root }: CollectiveCall, value: T): T | undefi
 const first = (inputs: readonly Int32Array[]): Int32Array => inputs[0] as Int32Array
 
 export const COLLECTIVES: Readonly<Record<string, Definition>> = {
-  barrier: { needs: 'all', call: (comm) => comm.barrier(), result: () => undefined },
+  barrier: { needs: 'all', call: (comm, _, { options }) => comm.barrier(options), result: () => undefined },
   broadcast: {
     needs: 'root',
-    call: (comm, input, { root }) => comm.broadcast(comm.rank === root ? input : undefined, root),
+    call: (comm, input, { root, options }) => comm.broadcast(comm.rank === root ? input : undefined, root, options),
     result: (inputs, _, { root }) => inputs[root],
   },
   scatter: {
     needs: 'root',
-    call: (comm, input, { root }) =>
-      comm.scatter(comm.rank === root ? Array.from({ length: comm.size }, (_, i) => [i, ...input]) : undefined, root),
+    call: (comm, input, { root, options }) =>
+      comm.scatter(
+        comm.rank === root ? Array.from({ length: comm.size }, (_, i) => [i, ...input]) : undefined,
+        root,
+        options,
+      ),
     result: (inputs, rank, { root }) => [rank, ...(inputs[root] as Int32Array)],
   },
   scatterArray: {
     needs: 'root',
-    call: (comm, input, { root }) => comm.scatter(comm.rank === root ? input : undefined, root),
+    call: (comm, input, { root, options }) => comm.scatter(comm.rank === root ? input : undefined, root, options),
     result: (inputs, rank, { root }) => block(inputs[root] as Int32Array, rank, inputs.length),
   },
   gather: {
     needs: 'atRootAll',
-    call: (comm, input, { root }) => comm.gather(input, root),
+    call: (comm, input, { root, options }) => comm.gather(input, root, options),
     result: (inputs, rank, call) => atRoot(rank, call, inputs),
   },
-  allgather: { needs: 'all', call: (comm, input) => comm.allgather(input), result: (inputs) => inputs },
+  allgather: {
+    needs: 'all',
+    call: (comm, input, { options }) => comm.allgather(input, options),
+    result: (inputs) => inputs,
+  },
   alltoall: {
     needs: 'all',
-    call: (comm, input) => comm.alltoall(Array.from({ length: comm.size }, (_, i) => [i, ...input])),
+    call: (comm, input, { options }) =>
+      comm.alltoall(
+        Array.from({ length: comm.size }, (_, i) => [i, ...input]),
+        options,
+      ),
     result: (inputs, rank) => inputs.map((input) => [rank, ...input]),
   },
   reduce: {
     needs: 'atRootAll',
-    call: (comm, input, { root }) => comm.reduce(input, Op.sum, root),
+    call: (comm, input, { root, options }) => comm.reduce(input, Op.sum, root, options),
     result: (inputs, rank, call) => atRoot(rank, call, sum(inputs)),
   },
   reduceInOrder: {
     needs: 'atRootAll',
-    call: (comm, input, { root }) => comm.reduce(plain(input), Op.concat, root),
+    call: (comm, input, { root, options }) => comm.reduce(plain(input), Op.concat, root, options),
     result: (inputs, rank, call) => atRoot(rank, call, inputs.flatMap(plain)),
   },
-  allreduce: { needs: 'all', call: (comm, input) => comm.allreduce(input, Op.sum), result: sum },
+  allreduce: { needs: 'all', call: (comm, input, { options }) => comm.allreduce(input, Op.sum, options), result: sum },
   allreduceInOrder: {
     needs: 'all',
-    call: (comm, input) => comm.allreduce(plain(input), Op.concat),
+    call: (comm, input, { options }) => comm.allreduce(plain(input), Op.concat, options),
     result: (inputs) => inputs.flatMap(plain),
   },
   reduceScatter: {
     needs: 'all',
-    call: (comm, input) => comm.reduceScatter(input, Op.sum),
+    call: (comm, input, { options }) => comm.reduceScatter(input, Op.sum, options),
     result: (inputs, rank) => block(sum(inputs), rank, inputs.length),
   },
   scan: {
     needs: 'lower',
-    call: (comm, input) => comm.scan(input, Op.sum),
+    call: (comm, input, { options }) => comm.scan(input, Op.sum, options),
     result: (inputs, rank) => sum(inputs.slice(0, rank + 1)),
   },
   exclusiveScan: {
     needs: 'lower',
-    call: (comm, input) => comm.exclusiveScan(plain(input), Op.concat),
+    call: (comm, input, { options }) => comm.exclusiveScan(plain(input), Op.concat, options),
     result: (inputs, rank) => (rank === 0 ? undefined : inputs.slice(0, rank).flatMap(plain)),
   },
   broadcastInto: {
     needs: 'root',
-    call: async (comm, input, { root }) => {
-      await comm.broadcastInto(input, root)
+    call: async (comm, input, { root, options }) => {
+      await comm.broadcastInto(input, root, options)
       return input
     },
     result: (inputs, _, { root }) => inputs[root],
   },
   reduceInto: {
     needs: 'atRootAll',
-    call: async (comm, input, { root }) => {
-      await comm.reduceInto(input, Op.max, root)
+    call: async (comm, input, { root, options }) => {
+      await comm.reduceInto(input, Op.max, root, options)
       return input
     },
     result: (inputs, rank, { root }) =>
@@ -107,47 +121,47 @@ export const COLLECTIVES: Readonly<Record<string, Definition>> = {
   },
   allreduceInto: {
     needs: 'all',
-    call: async (comm, input) => {
-      await comm.allreduceInto(input, Op.sum)
+    call: async (comm, input, { options }) => {
+      await comm.allreduceInto(input, Op.sum, options)
       return input
     },
     result: sum,
   },
   gatherInto: {
     needs: 'atRootAll',
-    call: async (comm, input, { root }) => {
+    call: async (comm, input, { root, options }) => {
       const target = comm.rank === root ? new Int32Array(comm.size * input.length) : undefined
-      await comm.gatherInto(target, input, root)
+      await comm.gatherInto(target, input, root, options)
       return target
     },
     result: (inputs, rank, call) => atRoot(rank, call, joined(inputs)),
   },
   scatterInto: {
     needs: 'root',
-    call: async (comm, input, { root }) => {
+    call: async (comm, input, { root, options }) => {
       const target = new Int32Array(input.length)
       const all =
         comm.rank === root ? joined(Array.from({ length: comm.size }, (_, i) => input.map((x) => x + i))) : undefined
-      await comm.scatterInto(target, all, root)
+      await comm.scatterInto(target, all, root, options)
       return target
     },
     result: (inputs, rank, { root }) => inputs[root]?.map((element) => element + rank),
   },
   allgatherInto: {
     needs: 'all',
-    call: async (comm, input) => {
+    call: async (comm, input, { options }) => {
       const target = new Int32Array(comm.size * input.length)
-      await comm.allgatherInto(target, input)
+      await comm.allgatherInto(target, input, options)
       return target
     },
     result: joined,
   },
   alltoallInto: {
     needs: 'all',
-    call: async (comm, input) => {
+    call: async (comm, input, { options }) => {
       const values = joined(Array.from({ length: comm.size }, (_, i) => input.map((x) => x + i)))
       const target = new Int32Array(values.length)
-      await comm.alltoallInto(target, values)
+      await comm.alltoallInto(target, values, options)
       return target
     },
     result: (inputs, rank) => joined(inputs.map((input) => input.map((element) => element + rank))),

@@ -11,7 +11,7 @@ import { writeSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { allowFailure, finalize, isMpiError, world } from '../../src/index.ts'
 import { Random } from '../support/random.ts'
-import { chooseSteps, noteError, startSteps, turns, type Plan } from './careless-calls.ts'
+import { chooseSteps, noteError, Reuse, startSteps, turns, type Plan } from './careless-calls.ts'
 
 const random = new Random(Number(process.argv[2]))
 const { rank, size } = world
@@ -75,7 +75,9 @@ if (plan.mayBeStuck || ending === 'returns') plan.tell('may be stuck')
 // An early backlog lies unreceived during the steps. A late one may still be on its way at the end.
 const isEarly = random.chance(0.3)
 if (isEarly) await sendBacklog().catch((error: unknown) => noteError(plan, error))
-const calls = Promise.all(await startSteps(plan, steps, comm)).then(() => true)
+const reuse = new Reuse()
+process.on('exit', () => reuse.check(plan))
+const calls = Promise.all(await startSteps(plan, steps, reuse.wrap(comm))).then(() => true)
 const areOver = await Promise.race([calls, sleep(random.pick([0, 1000]), false)])
 // So the sender of a late rank is seldom late itself.
 const receives = random.chance(rank % 2 === 0 ? 0.1 : 0.9)

@@ -4,6 +4,7 @@
  * All ranks run in this process, so a minute tries thousands of orders of events. `ending-program.ts` does the same with real ranks.
  */
 import { setImmediate as turn, setTimeout as sleep } from 'node:timers/promises'
+import type { Algorithms } from '../../src/collectives/select.ts'
 import { OPENING_CALL } from '../../src/comm/board-switch.ts'
 import type { Communicator } from '../../src/index.ts'
 import type { Endpoint } from '../../src/p2p/endpoint.ts'
@@ -13,11 +14,18 @@ import { Countdown } from '../../src/wait-limits.ts'
 import { makeJob, type JobOptions, type TestJob } from '../support/job.ts'
 import { NETWORKS, overMemory, type OpenNetwork } from '../support/networks.ts'
 import { Random } from '../support/random.ts'
-import { chooseSteps, noteError, PATIENCE, problemOf, startSteps, turns, type Plan } from './careless-calls.ts'
+import { chooseSteps, noteError, PATIENCE, problemOf, Reuse, startSteps, turns, type Plan } from './careless-calls.ts'
 import { chooseMemory, MEMORY_LENGTHS } from './over-memory.ts'
 
 /** Milliseconds in which all ranks must end, once they have begun to. */
 const TIME_TO_END = 20_000
+
+const FOR_MANY_BYTES_OR_RANKS: Algorithms = {
+  broadcast: 'chain',
+  allgather: 'bruck',
+  allreduce: 'blocks',
+  reduceScatter: 'binomial',
+}
 
 /** By `finalize()`, by `process.exit(0)`, or by its death. */
 type Ending = 'finalizes' | 'exits' | 'dies'
@@ -62,6 +70,7 @@ function chooseOptions({ random, size, mayBeStuck }: Plan): JobOptions {
     windowBytes: random.pick([2048, 16_384, 1 << 20]),
     windowSlots: mayBeStuck && random.chance(0.5) ? 4 : 65_536,
     budgetBytes: random.pick([0, 20_000, 1 << 27]),
+    ...(random.chance(0.3) ? { algorithms: FOR_MANY_BYTES_OR_RANKS } : {}),
     ...(random.chance(0.4) ? { hosts: Array.from({ length: size }, (_, rank) => hostOf(rank)) } : {}),
   }
 }
@@ -75,7 +84,7 @@ function describeRank(endpoint: Endpoint): string {
 /** Returns what went wrong, or undefined. */
 export async function runEnding(seed: number): Promise<string | undefined> {
   const random = new Random(seed)
-  const [size, { open, endings }] = [2 + random.below(4), chooseNetwork(random)]
+  const [size, { open, endings }] = [2 + random.below(5), chooseNetwork(random)]
   const [mayDisagree, mayBeStuck] = [random.chance(0.5), random.chance(0.25)]
   /** The share of ranks that finalize. */
   const orderly = random.pick([0.8, 0.4])
@@ -90,10 +99,13 @@ export async function runEnding(seed: number): Promise<string | undefined> {
     for (let calls = random.pick([0, OPENING_CALL - 2, OPENING_CALL + 2]); calls > 0; calls--)
       await Promise.all(comms.map((comm) => comm.barrier()))
   const steps = chooseSteps(plan)
+  const reuses = comms.map(() => new Reuse())
   const run = async (comm: Communicator): Promise<void> => {
-    const calls = await startSteps(plan, steps, comm)
+    const reuse = reuses[comm.rank] as Reuse
+    const calls = await startSteps(plan, steps, reuse.wrap(comm))
     const how = random.chance(orderly) ? 'finalizes' : random.pick(endings)
     ending.add(comm.rank)
+    reuse.isOver = how !== 'finalizes'
     tell(`rank ${comm.rank} ${how}`)
     await end(job, job.endpoints[comm.rank] as Endpoint, how, random).catch((error: unknown) => noteError(plan, error))
     await Promise.all(calls)
@@ -106,6 +118,7 @@ export async function runEnding(seed: number): Promise<string | undefined> {
   for (const [rank, peer, reason] of job.lost)
     if (reason.startsWith('protocol error')) tell(`problem: rank ${rank} lost rank ${peer}: ${reason}`)
   if (!isOver && !mayBeStuck) tell(`problem: not all has ended:\n${job.endpoints.map(describeRank).join('\n')}`)
+  for (const reuse of reuses) reuse.check(plan)
   const problem = problemOf(events)
   await job.abandon()
   return problem
