@@ -4,10 +4,11 @@
  */
 import { setImmediate as turn, setTimeout as sleep } from 'node:timers/promises'
 import { inspect, isDeepStrictEqual } from 'node:util'
-import { ANY_SOURCE, isMpiError, type Communicator } from '../../src/index.ts'
+import { ANY_SOURCE, isMpiError, Op, type Communicator } from '../../src/index.ts'
 import { TICK } from '../../src/p2p/outgoing.ts'
 import type { Random } from '../support/random.ts'
 import { COLLECTIVES, inputOf } from './collectives.ts'
+import type { Holder } from './reuse.ts'
 
 /** The pause for which a rank waits for a call. */
 export const PATIENCE = 30
@@ -31,55 +32,6 @@ export interface Plan {
   readonly pause: (length: number) => Promise<void>
   /** Takes the events that `problemOf` judges. */
   readonly tell: (event: string) => void
-}
-
-/** What a program writes into an array whose call has settled. */
-const REUSED = -7
-
-type Method = (...values: unknown[]) => unknown
-
-/**
- * Overwrites the arguments and the result of each call as soon as it has settled. A rank that still reads them then sends a wrong value.
- * `check` tells whether it still writes them. The caller has copies, so it notices none of this.
- */
-export class Reuse {
-  /** Set when a rank dies or exits in the process of the other ranks. They may still read its memory, which must stay as it is. */
-  isOver = false
-  readonly #reused: (readonly [call: string, array: Int32Array])[] = []
-
-  wrap(comm: Communicator): Communicator {
-    return new Proxy(comm, {
-      get: (_, name: keyof Communicator): unknown => {
-        const member: unknown = Reflect.get(comm, name)
-        if (typeof member !== 'function') return member
-        if (name === 'duplicate') return async () => this.wrap(await comm.duplicate())
-        return (...values: unknown[]) => this.#call(String(name), member.bind(comm) as Method, values)
-      },
-    })
-  }
-
-  check({ tell }: Plan): void {
-    for (const [call, array] of this.#reused)
-      if (array.some((element) => element !== REUSED)) tell(`problem: ${call} wrote an array after it had settled`)
-  }
-
-  #call(name: string, method: Method, values: readonly unknown[]): unknown {
-    const copies = values.map((value) => (value instanceof Int32Array ? value.slice() : value))
-    const outcome = method(...copies)
-    if (!(outcome instanceof Promise)) return outcome
-    const reuse = (result?: unknown): unknown => {
-      const kept = structuredClone(result)
-      for (const [index, value] of values.entries())
-        if (value instanceof Int32Array) value.set(copies[index] as Int32Array)
-      for (const array of [...copies, result].flat())
-        if (array instanceof Int32Array && !this.isOver) this.#reused.push([name, array.fill(REUSED)])
-      return kept
-    }
-    return outcome.then(reuse, (error: unknown) => {
-      reuse()
-      throw error
-    })
-  }
 }
 
 export async function turns(count: number): Promise<void> {
@@ -121,6 +73,47 @@ function segmentedStep({ random, size }: Plan): Step {
     const target = comm.rank === root ? all.slice() : new Int32Array(all.length)
     await comm.broadcastInto(target, root, { signal })
     expectEqual(target, all, 'broadcastInto with a signal')
+  }
+}
+
+/** A collective whose values are objects, or lists of typed arrays. */
+function valueStep({ random, size, lengths }: Plan): Step {
+  const [length, root, isObject] = [random.pick([...lengths, LONG]), random.below(size), random.chance(0.7)]
+  const name = random.pick(['broadcast', 'scatter', 'gather', 'allgather', 'alltoall', 'allreduce', 'scan'] as const)
+  const valueOf = (from: number, to = 0): Holder | Int32Array => {
+    const array = new Int32Array(length).fill(from * size + to)
+    return isObject ? { array } : array
+  }
+  const each = <T>(make: (member: number) => T): T[] => Array.from({ length: size }, (_, member) => make(member))
+  return async (comm, signal) => {
+    const [{ rank }, options] = [comm, signal && { signal }]
+    const [own, toEach, fromEach] = [valueOf(rank), each((to) => valueOf(rank, to)), each((from) => valueOf(from))]
+    const calls = {
+      broadcast: () => [comm.broadcast(own, root, options), valueOf(root)],
+      scatter: () => [comm.scatter(rank === root ? toEach : undefined, root, options), valueOf(root, rank)],
+      gather: () => [comm.gather(own, root, options), rank === root ? fromEach : undefined],
+      allgather: () => [comm.allgather(own, options), fromEach],
+      alltoall: () => [comm.alltoall(toEach, options), each((from) => valueOf(from, rank))],
+      allreduce: () => [comm.allreduce(own, Op.last, options), valueOf(size - 1)],
+      scan: () => [comm.scan(own, Op.first, options), valueOf(0)],
+    }
+    const [outcome, expected] = calls[name]()
+    expectEqual(await outcome, expected, `${name} of values`)
+  }
+}
+
+/** Each rank exchanges an array with its neighbours, perhaps in place. */
+function exchangeStep({ random, size, lengths }: Plan, tag: number): Step {
+  const [length, shift] = [random.pick([...lengths, LONG]), random.below(size)]
+  return async (comm, signal) => {
+    const [destination, source] = [(comm.rank + shift) % size, (comm.rank + size - shift) % size]
+    const options = { sendTag: tag, receiveTag: tag, signal }
+    const value = new Int32Array(length).fill(comm.rank)
+    const target = random.pick([undefined, value, new Int32Array(length)])
+    const outcome = await (target === undefined
+      ? comm.sendReceive(value, destination, source, options)
+      : comm.sendReceiveInto(target, value, destination, source, options))
+    expectEqual(target ?? outcome, new Int32Array(length).fill(source), 'an exchange')
   }
 }
 
@@ -167,14 +160,22 @@ function messageStep(plan: Plan, tag: number): Step {
   }
 }
 
+/** Each makes a communicator with the same ranks. */
+const MAKERS: readonly ((comm: Communicator) => Promise<Communicator | undefined>)[] = [
+  (comm) => comm.duplicate(),
+  (comm) => comm.split(0),
+  (comm) => comm.subset(Array.from({ length: comm.size }, (_, rank) => rank)),
+  (comm) => comm.cartesian([comm.size]),
+]
+
 function chooseStep(plan: Plan, number: number): Step {
   const { random } = plan
   if (random.chance(0.1)) {
-    const step = chooseStep(plan, number)
-    return async (comm, signal) => step(await comm.duplicate(), signal)
+    const [make, step] = [random.pick(MAKERS), chooseStep(plan, number)]
+    return async (comm, signal) => step((await make(comm)) as Communicator, signal)
   }
-  if (random.chance(0.5)) return collectiveStep(plan, number)
-  if (random.chance(0.15)) return segmentedStep(plan)
+  if (random.chance(0.4)) return collectiveStep(plan, number)
+  if (random.chance(0.4)) return random.pick([segmentedStep, valueStep, exchangeStep])(plan, number)
   return random.chance(0.1) ? async (comm) => comm.free() : messageStep(plan, number)
 }
 

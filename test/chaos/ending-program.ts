@@ -11,7 +11,8 @@ import { writeSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { allowFailure, finalize, isMpiError, world } from '../../src/index.ts'
 import { Random } from '../support/random.ts'
-import { chooseSteps, noteError, Reuse, startSteps, turns, type Plan } from './careless-calls.ts'
+import { chooseSteps, noteError, startSteps, turns, type Plan } from './careless-calls.ts'
+import { Reuse } from './reuse.ts'
 
 const random = new Random(Number(process.argv[2]))
 const { rank, size } = world
@@ -76,7 +77,7 @@ if (plan.mayBeStuck || ending === 'returns') plan.tell('may be stuck')
 const isEarly = random.chance(0.3)
 if (isEarly) await sendBacklog().catch((error: unknown) => noteError(plan, error))
 const reuse = new Reuse()
-process.on('exit', () => reuse.check(plan))
+process.on('exit', () => reuse.problems().forEach(plan.tell))
 const calls = Promise.all(await startSteps(plan, steps, reuse.wrap(comm))).then(() => true)
 const areOver = await Promise.race([calls, sleep(random.pick([0, 1000]), false)])
 // So the sender of a late rank is seldom late itself.

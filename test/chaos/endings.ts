@@ -14,8 +14,9 @@ import { Countdown } from '../../src/wait-limits.ts'
 import { makeJob, type JobOptions, type TestJob } from '../support/job.ts'
 import { NETWORKS, overMemory, type OpenNetwork } from '../support/networks.ts'
 import { Random } from '../support/random.ts'
-import { chooseSteps, noteError, PATIENCE, problemOf, Reuse, startSteps, turns, type Plan } from './careless-calls.ts'
+import { chooseSteps, noteError, PATIENCE, problemOf, startSteps, turns, type Plan } from './careless-calls.ts'
 import { chooseMemory, MEMORY_LENGTHS } from './over-memory.ts'
+import { Reuse } from './reuse.ts'
 
 /** Milliseconds in which all ranks must end, once they have begun to. */
 const TIME_TO_END = 20_000
@@ -118,7 +119,7 @@ export async function runEnding(seed: number): Promise<string | undefined> {
   for (const [rank, peer, reason] of job.lost)
     if (reason.startsWith('protocol error')) tell(`problem: rank ${rank} lost rank ${peer}: ${reason}`)
   if (!isOver && !mayBeStuck) tell(`problem: not all has ended:\n${job.endpoints.map(describeRank).join('\n')}`)
-  for (const reuse of reuses) reuse.check(plan)
+  events.push(...reuses.flatMap((reuse) => reuse.problems()))
   const problem = problemOf(events)
   await job.abandon()
   return problem
