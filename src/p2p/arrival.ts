@@ -34,6 +34,8 @@ export class Arrival implements Envelope {
   held: unknown
   /** Brings the payload of an announced message, once that was matched or a piece of it is here. */
   transfer: Transfer | undefined = undefined
+  /** Called when the whole payload is here, and no receive has matched the message. */
+  onHeld: (() => void) | undefined = undefined
 
   constructor(
     { context, source, tag, type, bytes, signature, id, flags }: ArrivalHeader,

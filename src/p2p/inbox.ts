@@ -322,23 +322,24 @@ export class Inbox implements PeerMessages {
     return signature !== 0 && (this.#failedCalls.hasFailedHere(context, tag) || this.#disagreement.ends(context, tag))
   }
 
-  /** Nobody will receive this message. Returns its credit, and tells a sender that waits. */
+  /** Nobody will receive this message. */
   #drop(arrival: Arrival): void {
-    const { source, bytes, id, announced, synchronous, signature, isFetched } = arrival
     // The program does not know the messages of collectives.
-    if (signature === 0) this.#freed.count(arrival)
+    if (arrival.signature === 0) this.#freed.count(arrival)
     if (arrival.isLost || this.#isRefused(arrival)) return
+    // A payload that was asked for arrives anyway, unless its sender withdraws it.
+    if (arrival.isFetched && arrival.announced) arrival.onHeld = () => this.#answerDropped(arrival)
+    else this.#answerDropped(arrival)
+  }
+
+  /** Returns the credit of a message, and tells a sender that waits. */
+  #answerDropped(arrival: Arrival): void {
+    const { source, bytes, id, announced, synchronous, isFetched } = arrival
     const peer = this.#peer(source)
-    if (isFetched) {
-      // Its payload was asked for and will arrive. Then the sender gets `done`.
-      if (peer.window.oweAnnouncement()) peer.signal(Kind.credit)
-      if (synchronous && !announced) peer.signal(Kind.refuse, 0, id, 0, FLAG_FREED)
-      return
-    }
     peer.transfers.refused(arrival)
     if (arrival.transfer !== undefined) peer.window.owePayload(0, arrival.transfer.received)
     if (announced) peer.window.oweAnnouncement()
-    else if (peer.window.oweEager(bytes)) peer.signal(Kind.credit)
+    else if (isFetched ? peer.window.oweAnnouncement() : peer.window.oweEager(bytes)) peer.signal(Kind.credit)
     if (!announced && !synchronous) return
     // The sender of a collective that has failed here may still finish it, as after a small message.
     if (this.#isOfFailedCall(arrival)) peer.signal(Kind.done, 0, id)

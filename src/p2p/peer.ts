@@ -588,6 +588,7 @@ export class Transfers {
     arrival.held = held
     // A synchronous sender waits for the receive.
     if (!arrival.synchronous) this.#connection.signal(Kind.done, 0, arrival.id)
+    arrival.onHeld?.()
   }
 
   #owe(offset: number, bytes: number): void {
