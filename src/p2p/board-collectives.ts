@@ -42,6 +42,12 @@ interface BoardWait {
   readonly isOver: (() => boolean) | undefined
 }
 
+/**
+ * The signature with which a rank waits for a record. No message has it. Ranks that have disagreed before may make one call partly by
+ * messages. Such a message must not count as the record.
+ */
+const ofRecord = (signature: number): number => -signature
+
 /** Waits for records of other ranks. Each wait is a posted receive, which is completed when the record is there. */
 class BoardWaits {
   readonly #services: BoardServices
@@ -62,7 +68,16 @@ class BoardWaits {
     isOver?: () => boolean,
   ): Promise<unknown> {
     const process = scope.processes[rank] ?? rank
-    const receive = new PostedReceive(context, process, call, 'nothing', undefined, signature, scope, operation)
+    const receive = new PostedReceive(
+      context,
+      process,
+      call,
+      'nothing',
+      undefined,
+      ofRecord(signature),
+      scope,
+      operation,
+    )
     receive.site = site
     this.#waits.push({ rank, receive, isOver })
     return this.#services.receive(receive, limits)
@@ -426,7 +441,10 @@ export class BoardCollectives {
     })
   }
 
-  readonly #signatureOf = (rank: number, call: number): number | undefined => this.#mismatches.signature(rank, call)
+  readonly #signatureOf = (rank: number, call: number): number | undefined => {
+    const signature = this.#mismatches.signature(rank, call)
+    return signature && ofRecord(signature)
+  }
 
   #isShown(): boolean {
     this.#board.wait()

@@ -3,6 +3,7 @@ import { expect } from 'chai'
 import { Op } from '../../src/collectives/op.ts'
 import { OPENING_CALL } from '../../src/comm/board-switch.ts'
 import type { Communicator } from '../../src/comm/communicator.ts'
+import type { RankCommunicator } from '../../src/comm/rank-communicator.ts'
 import { adopt, ADOPTING_CALLS } from '../support/adopt.ts'
 import { makeJob, type JobOptions } from '../support/job.ts'
 import { NETWORKS } from '../support/networks.ts'
@@ -25,6 +26,19 @@ for (const { name, open } of NETWORKS.filter((network) => network.name.startsWit
       const codes = await Promise.all(calls)
       await job.abandon()
       expect(codes).to.deep.equal(['ERR_MISMATCH', 'ERR_MISMATCH'])
+    })
+
+    it('a rank that has opened the board earlier, after another call, takes no message for a record', async () => {
+      const job = await makeJob(2, open)
+      const [early, late] = job.ranks as readonly [RankCommunicator, RankCommunicator]
+      for (let count = 2; count < OPENING_CALL; count++) await Promise.all([early.barrier(), late.barrier()])
+      // Only the call with an array counts so often that its rank opens the board.
+      const first = [early.allreduceInto(FOUR.slice(), Op.sum), late.allreduce(1, Op.sum)].map(codeOf)
+      const second = [late, early].map((comm) => codeOf(comm.broadcastInto(FOUR.slice(), 1)))
+      const codes = await Promise.all([...first, ...second])
+      await job.abandon()
+      expect(codes.slice(0, 2)).to.deep.equal(['ERR_MISMATCH', 'ERR_MISMATCH'])
+      expect(codes.at(-1)).to.equal('ERR_MISMATCH')
     })
 
     for (const limit of ['timeout', 'signal'])
