@@ -154,7 +154,10 @@ function messageStep(plan: Plan, tag: number): Step {
       await comm.send(valueOf(index), (comm.rank + shift) % size, { tag, synchronous, signal })
       tell(`sent message ${index} of tag ${tag} from ${comm.rank}`)
     })
-    const asked = random.pick([receiveAll, receiveAll, async () => comm.probe(source, { tag, signal }), () => {}])
+    const probe = async (): Promise<unknown> => comm.probe(source, { tag, signal })
+    // A long message is then on its way, but nobody takes it.
+    const fetch = async (): Promise<unknown> => probe().then(() => comm.tryReceive(source, { tag }))
+    const asked = random.pick([receiveAll, receiveAll, receiveAll, probe, fetch, () => {}])
     for (const outcome of await Promise.allSettled([...sends, pause(random.below(8)).then<unknown>(asked)]))
       if (outcome.status === 'rejected' && !isMpiError(outcome.reason)) throw outcome.reason
   }
@@ -176,7 +179,8 @@ function chooseStep(plan: Plan, number: number): Step {
   }
   if (random.chance(0.4)) return collectiveStep(plan, number)
   if (random.chance(0.4)) return random.pick([segmentedStep, valueStep, exchangeStep])(plan, number)
-  return random.chance(0.1) ? async (comm) => comm.free() : messageStep(plan, number)
+  if (random.chance(0.9)) return messageStep(plan, number)
+  return async (comm) => (comm.name === 'world' ? undefined : comm.free())
 }
 
 /** Ranks that have the same plan and the same state of `random` get the same steps. */

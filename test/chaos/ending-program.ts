@@ -29,7 +29,7 @@ const plan: Plan = {
 /** More messages than one poll reads, or more bytes than a connection holds. */
 async function sendBacklog(): Promise<void> {
   for (let number = 0; number < backlog; number++)
-    await world.send(new Int32Array(length).fill(number), (rank + 1) % size)
+    await forBacklog.send(new Int32Array(length).fill(number), (rank + 1) % size)
   plan.tell(`sent the backlog from ${rank}`)
 }
 
@@ -49,16 +49,20 @@ async function beLate(): Promise<void> {
 async function receiveBacklog(): Promise<void> {
   const sender = (rank + size - 1) % size
   try {
-    for (let number = 0; number < backlog; number++) equal((await world.receive<Int32Array>(sender)).at(-1), number)
+    for (let number = 0; number < backlog; number++)
+      equal((await forBacklog.receive<Int32Array>(sender)).at(-1), number)
   } catch (error) {
     if (isMpiError(error) && error.code === 'ERR_RANK_EXITED') plan.tell(`missed the backlog from ${sender}`)
     noteError(plan, error)
   }
 }
 
-const comm = await world.duplicate()
-// After some rounds, ranks of different hosts have a line. After about 100, those of one host use the board.
-for (let round = random.pick([0, 40, 130]); round > 0; round--) await comm.alltoall(Array<number>(size).fill(round))
+const forBacklog = await world.duplicate()
+// Only `world` has a board, and only another communicator can be freed.
+const comm = random.chance(0.6) ? world : await world.duplicate()
+// After 20 rounds, ranks of one host use the board. After some more, those of different hosts have a line.
+for (let round = random.pick([0, 19, 40, 130]); round > 0; round--)
+  await comm.alltoallInto(new Int32Array(size), new Int32Array(size))
 const steps = chooseSteps(plan)
 const [backlog, length] = random.pick([
   [0, 0],

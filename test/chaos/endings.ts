@@ -21,6 +21,7 @@ import { Reuse } from './reuse.ts'
 /** Milliseconds in which all ranks must end, once they have begun to. */
 const TIME_TO_END = 20_000
 
+const WITH_BOARD = NETWORKS.filter(({ name }) => name.startsWith('shared memory'))
 const FOR_MANY_BYTES_OR_RANKS: Algorithms = {
   broadcast: 'chain',
   allgather: 'bruck',
@@ -60,7 +61,7 @@ async function end({ endpoints }: TestJob, endpoint: Endpoint, ending: Ending, r
 
 /** A rank that exits may have to wait until its receivers read, which blocks this thread. So only some networks allow that. */
 function chooseNetwork(random: Random): { open: OpenNetwork; endings: readonly Ending[] } {
-  if (random.chance(0.2)) return { open: random.pick(NETWORKS).open, endings: ['dies'] }
+  if (random.chance(0.35)) return { open: random.pick(random.pick([NETWORKS, WITH_BOARD])).open, endings: ['dies'] }
   const memory = chooseMemory(random)
   return { open: overMemory(memory), endings: memory.direct === 'refused' ? ['dies'] : ['dies', 'exits'] }
 }
@@ -94,10 +95,11 @@ export async function runEnding(seed: number): Promise<string | undefined> {
   const plan: Plan = { random, size, lengths: MEMORY_LENGTHS, mayDisagree, mayBeStuck, pause: turns, tell }
   const ending = new Set<number>()
   const job = await makeJob(size, open, { ...chooseOptions(plan), ending })
-  const comms = await Promise.all(job.ranks.map((world) => world.duplicate()))
-  // Ranks that share memory use their board from about here on.
-  if (job.endpoints[0]?.assembly() !== undefined)
-    for (let calls = random.pick([0, OPENING_CALL - 2, OPENING_CALL + 2]); calls > 0; calls--)
+  // Only `world` has a board, and only another communicator can be freed.
+  const usesBoard = job.endpoints[0]?.assembly() !== undefined && random.chance(0.8)
+  const comms = usesBoard ? job.ranks : await Promise.all(job.ranks.map((world) => world.duplicate()))
+  if (usesBoard)
+    for (let calls = OPENING_CALL + random.pick([-2, -1, 2, 2]); calls > 0; calls--)
       await Promise.all(comms.map((comm) => comm.barrier()))
   const steps = chooseSteps(plan)
   const reuses = comms.map(() => new Reuse())

@@ -16,8 +16,6 @@ interface Plan {
   readonly length: number
   /** The operations use a duplicate of `world`. */
   readonly isDuplicate: boolean
-  /** So many barriers come first. The hundredth opens the board. */
-  readonly barriers: number
   /** @param turns of the event loop, for which the rank takes part in that round before it throws. Undefined: it does not begin it */
   readonly failure: { readonly rank: number; readonly round: number; readonly turns: number | undefined } | undefined
 }
@@ -78,7 +76,6 @@ async function work({ world, Op, state }: Tools, plan: Plan): Promise<number> {
     },
   })
 
-  for (let barrier = 0; barrier < plan.barriers; barrier++) await ranks.barrier()
   for (const [round, choice] of plan.rounds.entries()) {
     const [name, operation] = operations[choice % operations.length] as (typeof operations)[0]
     if (failure?.rank === rank && failure.round === round) {
@@ -104,7 +101,6 @@ for (let call = 1; call <= CALLS; call++) {
     rounds,
     length: random.pick([5, 5000, 200_000]),
     isDuplicate: random.chance(0.5),
-    barriers: random.pick([0, 0, 0, 97 + random.below(4)]),
     failure: random.chance(0.8) ? { rank: random.below(size), round: random.below(rounds.length), turns } : undefined,
   }
   const results = session.run(work, plan)
