@@ -77,11 +77,6 @@ export class Disagreement {
     this.#outstanding = outstanding
   }
 
-  /** True if the ranks of a communicator disagree. */
-  get isAny(): boolean {
-    return this.#failures.size > 0
-  }
-
   get untold(): string | undefined {
     return [...this.#untold.values()].find((text) => text !== undefined)
   }

@@ -199,7 +199,7 @@ export class Endpoint implements Receiver {
 
   /** Receives a message of a collective. An algorithm has sent its own messages before, so this polls first. */
   receiveForCollective(receive: PostedReceive, limits?: Limits): Promise<unknown> {
-    const mayPoll = limits === undefined && !this.#outstanding.isAny && !this.disagreement.isAny
+    const mayPoll = limits === undefined && !this.isBusy && !this.disagreement.ends(receive.context, receive.tag)
     return (mayPoll ? this.#poll(receive) : undefined) ?? this.receive(receive, limits)
   }
 
