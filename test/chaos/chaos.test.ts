@@ -4,6 +4,7 @@ import { problemOf } from './careless-calls.ts'
 import { runCareless, runExits, runSession, runSurvivors, runThrower } from './collective-jobs.ts'
 import { runEnding } from './endings.ts'
 import { generate } from './generate.ts'
+import { runLeaks } from './leaks.ts'
 import { MEMORY_LENGTHS, runOverMemory } from './over-memory.ts'
 import { PROCESS_LENGTHS, runOverProcesses } from './over-processes.ts'
 import { runPool } from './pools.ts'
@@ -94,6 +95,15 @@ describe('ranks that end at random moments keep the protocol @more', function ()
     it(`as real processes, with the calls of seed ${seed}`, async () => {
       expect(await runExits(seed), `npm run chaos -- --over exits --seed ${seed}`).to.equal(undefined)
     })
+})
+
+describe('careless calls leave nothing behind when their communicator is freed @more', function () {
+  this.timeout(120_000)
+
+  it('in 50 jobs', async () => {
+    for (let seed = 1; seed <= 50; seed++)
+      expect(await runLeaks(seed), `npm run chaos -- --over leaks --seed ${seed}`).to.equal(undefined)
+  })
 })
 
 describe('a session goes on after errors at random moments @more', function () {

@@ -66,7 +66,7 @@ function chooseNetwork(random: Random): { open: OpenNetwork; endings: readonly E
   return { open: overMemory(memory), endings: memory.direct === 'refused' ? ['dies'] : ['dies', 'exits'] }
 }
 
-function chooseOptions({ random, size, mayBeStuck }: Plan): JobOptions {
+export function chooseOptions({ random, size, mayBeStuck }: Plan): JobOptions {
   const hostOf = random.pick([(rank: number) => rank >> 1, (rank: number) => rank % 2, (rank: number) => rank])
   return {
     windowBytes: random.pick([2048, 16_384, 1 << 20]),

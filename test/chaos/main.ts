@@ -7,6 +7,7 @@ import { runCareless, runExits, runSession, runSurvivors, runThrower } from './c
 import { runEnding } from './endings.ts'
 import { generate } from './generate.ts'
 import { runInterrupted } from './interruptions.ts'
+import { runLeaks } from './leaks.ts'
 import { runOutage } from './outages.ts'
 import { MEMORY_LENGTHS, runOverMemory, type Report } from './over-memory.ts'
 import { PROCESS_LENGTHS, runOverProcesses } from './over-processes.ts'
@@ -26,6 +27,7 @@ const USAGE = `npm run chaos -- [options]
                   careless: collective calls whose arrays overlap, and ranks that disagree on one
                   endings: ranks end at random moments, with calls that are unfinished or have failed
                   exits: the same with real ranks, also on two hosts
+                  leaks: such calls on communicators that are freed, which must return all credit
                   session: calls of a session in which a rank throws while the others communicate
                   thrower: a rank throws during random calls, and all ranks clean up
                   suspension: jobs, pools and sessions whose processes are all stopped for 35 s
@@ -99,6 +101,7 @@ const SERIES = {
   careless: { runJob: runCareless, success: 'jobs have named their disagreement, and had no wrong result' },
   endings: { runJob: runEnding, success: 'jobs have kept the protocol until their end' },
   exits: { runJob: runExits, success: 'jobs have ended without a wrong result or a lost message' },
+  leaks: { runJob: runLeaks, success: 'jobs have kept nothing of their freed communicators' },
   session: { runJob: runSession, success: 'sessions have gone on after each error' },
   thrower: { runJob: runThrower, success: 'jobs have reported the error that ended them' },
   suspension: { runJob: runSuspended, success: 'rounds of 20 suspended jobs have ended well' },

@@ -23,9 +23,12 @@ const copyOf = (value: unknown): unknown =>
 export class Reuse {
   /** Set when a rank dies or exits in the process of the other ranks. They may still read its memory, which must stay as it is. */
   isOver = false
+  /** All that were wrapped, and those that were made of them. */
+  readonly communicators: Communicator[] = []
   readonly #reused: (readonly [call: string, array: Int32Array])[] = []
 
   wrap(comm: Communicator): Communicator {
+    this.communicators.push(comm)
     return new Proxy(comm, {
       get: (_, name: string): unknown => {
         const member: unknown = Reflect.get(comm, name)
