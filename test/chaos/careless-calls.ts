@@ -14,6 +14,8 @@ import type { Holder } from './reuse.ts'
 export const PATIENCE = 30
 /** Elements of a message that no network sends whole. */
 const LONG = 70_000
+/** More than the records by which a rank may be ahead on the board. */
+const REPEATS = 70
 /** `scatterArray` is the same collective as `scatter`, with another result. */
 const NAMES = Object.keys(COLLECTIVES).filter((name) => name !== 'scatterArray')
 
@@ -34,16 +36,24 @@ export interface Plan {
   readonly tell: (event: string) => void
 }
 
+export function compute(milliseconds: number): void {
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, milliseconds)
+}
+
 export async function turns(count: number): Promise<void> {
   for (let left = count; left > 0; left--) await turn()
+}
+
+async function allOver(plan: Plan, calls: readonly Promise<unknown>[]): Promise<void> {
+  await Promise.all(calls.map((call) => call.catch((error: unknown) => noteError(plan, error))))
 }
 
 function expectEqual(actual: unknown, expected: unknown, what: string): void {
   if (!isDeepStrictEqual(actual, expected)) throw new Error(`a wrong result of ${what}`)
 }
 
-function collectiveStep({ random, size, lengths, mayDisagree }: Plan, number: number): Step {
-  const length = random.chance(0.1) ? LONG : random.pick(lengths)
+function collectiveStep({ random, size, lengths, mayDisagree }: Plan, number: number, longShare = 0.1): Step {
+  const length = random.chance(longShare) ? LONG : random.pick(lengths)
   const choose = (): { name: string; root: number } => ({ name: random.pick(NAMES), root: random.below(size) })
   const [usual, odd] = [choose(), choose()]
   const choices = Array.from({ length: size }, () => (mayDisagree && random.chance(0.25) ? odd : usual))
@@ -61,6 +71,17 @@ function collectiveStep({ random, size, lengths, mayDisagree }: Plan, number: nu
         details,
       ),
       details.name,
+    )
+  }
+}
+
+/** Begins one collective many times at once. A rank that only sends in it gets so far ahead that the board has no room. */
+function repeatedStep(plan: Plan, number: number): Step {
+  const step = collectiveStep({ ...plan, lengths: plan.lengths.slice(0, 3), mayDisagree: false }, number, 0)
+  return async (comm, signal) => {
+    await allOver(
+      plan,
+      Array.from({ length: REPEATS }, () => step(comm, signal)),
     )
   }
 }
@@ -158,8 +179,7 @@ function messageStep(plan: Plan, tag: number): Step {
     // A long message is then on its way, but nobody takes it.
     const fetch = async (): Promise<unknown> => probe().then(() => comm.tryReceive(source, { tag }))
     const asked = random.pick([receiveAll, receiveAll, receiveAll, probe, fetch, () => {}])
-    for (const outcome of await Promise.allSettled([...sends, pause(random.below(8)).then<unknown>(asked)]))
-      if (outcome.status === 'rejected' && !isMpiError(outcome.reason)) throw outcome.reason
+    await allOver(plan, [...sends, pause(random.below(8)).then<unknown>(asked)])
   }
 }
 
@@ -178,7 +198,7 @@ function chooseStep(plan: Plan, number: number): Step {
     return async (comm, signal) => step((await make(comm)) as Communicator, signal)
   }
   if (random.chance(0.4)) return collectiveStep(plan, number)
-  if (random.chance(0.4)) return random.pick([segmentedStep, valueStep, exchangeStep])(plan, number)
+  if (random.chance(0.4)) return random.pick([segmentedStep, repeatedStep, valueStep, exchangeStep])(plan, number)
   if (random.chance(0.9)) return messageStep(plan, number)
   return async (comm) => (comm.name === 'world' ? undefined : comm.free())
 }
@@ -203,6 +223,8 @@ export async function startSteps(plan: Plan, steps: readonly Step[], comm: Commu
     void pause(random.below(10)).then(() => limit?.abort())
     const call = step(comm, limit?.signal).catch((error: unknown) => noteError(plan, error))
     calls.push(call)
+    // A rank whose computation has delayed a receiver asks for a larger window.
+    if (random.chance(0.02)) void sleep(2 * TICK).then(() => compute(4 * TICK))
     // Sends are buffered after a tick of their clock.
     await Promise.race([call, random.chance(0.05) ? sleep(3 * TICK) : pause(random.pick([0, 3, PATIENCE, PATIENCE]))])
   }

@@ -11,7 +11,7 @@ import { writeSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { allowFailure, finalize, isMpiError, world } from '../../src/index.ts'
 import { Random } from '../support/random.ts'
-import { chooseSteps, noteError, startSteps, turns, type Plan } from './careless-calls.ts'
+import { chooseSteps, compute, noteError, startSteps, turns, type Plan } from './careless-calls.ts'
 import { Reuse } from './reuse.ts'
 
 const random = new Random(Number(process.argv[2]))
@@ -37,7 +37,7 @@ async function sendBacklog(): Promise<void> {
 async function beLate(): Promise<void> {
   const how = random.pick(['not at all', 'waits', 'computes', 'is stopped', 'is stopped'])
   if (how === 'waits') await sleep(2000)
-  if (how === 'computes') Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 2000)
+  if (how === 'computes') compute(2000)
   if (how === 'is stopped') {
     const shell = spawn('sh', ['-c', `kill -STOP ${process.pid}; sleep 2; kill -CONT ${process.pid}`], {
       stdio: 'ignore',
