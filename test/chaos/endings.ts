@@ -63,7 +63,10 @@ async function end({ endpoints }: TestJob, endpoint: Endpoint, ending: Ending, r
 function chooseNetwork(random: Random): { open: OpenNetwork; endings: readonly Ending[] } {
   if (random.chance(0.35)) return { open: random.pick(random.pick([NETWORKS, WITH_BOARD])).open, endings: ['dies'] }
   const memory = chooseMemory(random)
-  return { open: overMemory(memory), endings: memory.direct === 'refused' ? ['dies'] : ['dies', 'exits'] }
+  return {
+    open: overMemory(memory),
+    endings: memory.direct === 'yes' || memory.direct === 'no' ? ['dies', 'exits'] : ['dies'],
+  }
 }
 
 export function chooseOptions({ random, size, mayBeStuck }: Plan): JobOptions {

@@ -30,8 +30,9 @@ export function chooseMemory(random: Random): NonNullable<Parameters<typeof over
     delay: random.below(5),
     eagerLimit: random.pick([256, 1024, 8192]),
     fragmentBytes: random.pick([1024, 4096, 65_536]),
-    direct: random.pick(['yes', 'no', 'refused']),
+    direct: random.pick(['yes', 'no', 'refused', 'partly']),
     followedBytes: random.pick([0, 3000, 65_536]),
+    unaskedBytes: random.pick([0, 8192, 1 << 20]),
   }
 }
 

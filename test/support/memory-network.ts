@@ -26,8 +26,13 @@ export interface MemorySettings {
   readonly fragmentBytes?: number
   /** Default 3072. */
   readonly followedBytes?: number
-  /** Whether memory can be read by peers: `refused` gives addresses, but does not let read. Default `no`. */
-  readonly direct?: 'yes' | 'no' | 'refused'
+  /** Default 0. */
+  readonly unaskedBytes?: number
+  /**
+   * Whether memory can be read by peers: `refused` gives addresses, but does not let read. With `partly`, that holds for the memory of odd
+   * ranks. Default `no`.
+   */
+  readonly direct?: 'yes' | 'no' | 'refused' | 'partly'
 }
 
 /** Addresses that one exposure takes, and how many of the latest can be reached. */
@@ -50,6 +55,7 @@ export class MemoryNetwork {
       eagerLimit: 1024,
       fragmentBytes: 4096,
       followedBytes: 3072,
+      unaskedBytes: 0,
       direct: 'no',
       ...settings,
     }
@@ -158,8 +164,8 @@ class MemoryTransport implements Transport {
     this.#network = network
     this.#rank = rank
     this.#receiver = receiver
-    const { eagerLimit, fragmentBytes, followedBytes } = network.settings
-    this.#limits = { eagerBytes: eagerLimit, fragmentBytes, followedBytes }
+    const { eagerLimit, fragmentBytes, followedBytes, unaskedBytes } = network.settings
+    this.#limits = { eagerBytes: eagerLimit, fragmentBytes, followedBytes, unaskedBytes }
   }
 
   get closed(): boolean {
@@ -247,16 +253,16 @@ class MemoryTransport implements Transport {
     return direct === 'no' || bytes < SHARED_COPY ? undefined : this.#network.expose(target())
   }
 
-  push(_peer: number, address: number, source: Uint8Array): boolean {
+  push(peer: number, address: number, source: Uint8Array): boolean {
     const target = this.#network.exposed(address)
-    if (target === undefined || this.#network.settings.direct !== 'yes') return false
+    if (target === undefined || !this.#mayAccess(peer)) return false
     target.set(source)
     return true
   }
 
-  pull(_peer: number, address: number, target: Uint8Array): boolean {
+  pull(peer: number, address: number, target: Uint8Array): boolean {
     const bytes = this.#network.exposed(address)
-    if (bytes === undefined || this.#network.settings.direct !== 'yes') return false
+    if (bytes === undefined || !this.#mayAccess(peer)) return false
     target.set(bytes.subarray(0, target.byteLength))
     return true
   }
@@ -276,6 +282,11 @@ class MemoryTransport implements Transport {
     this.listen(false)
     this.#closed = true
     for (const peer of this.#contacts) this.#network.end(this.#rank, peer, 'connection closed')
+  }
+
+  #mayAccess(peer: number): boolean {
+    const { direct } = this.#network.settings
+    return direct === 'yes' || (direct === 'partly' && peer % 2 === 0)
   }
 
   #deliverOne(lane: Lane): void {
