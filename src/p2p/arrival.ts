@@ -131,7 +131,10 @@ export class Transfer {
 
   /** Where the bytes from `start` on go, up to `end` or, if it is in parts, as many as go to one place. */
   place(start: number, end: number): Uint8Array {
-    return this.#parts?.place ?? this.memory().subarray(start, end)
+    if (this.#parts !== undefined) return this.#parts.place
+    const memory = this.memory()
+    // The program may have transferred the target.
+    return byteLengthOf(memory) === 0 ? new Uint8Array(0) : memory.subarray(start, end)
   }
 
   /** So many bytes have been brought into their place. Throws an `Error` when no encoder made them. */

@@ -203,6 +203,21 @@ describe('a receive whose call has failed', () => {
     })
 })
 
+describe('a receive whose target is transferred after its sender was invited to write there', () => {
+  it('fails alone', async () => {
+    const invite = (_peer: number, _bytes: number, memory: () => Uint8Array): number => memory().length
+    const rank = new RankWithPeer(Object.assign(new SilentTransport(), { invite }))
+    const target = Buffer.alloc(PART_BYTES)
+    const received = failure(rank.receive(target))
+    rank.arrive({ kind: Kind.announce, tag: TAG, type: Code.Buffer, bytes: PART_BYTES, id: ID })
+    structuredClone(target.buffer, { transfer: [target.buffer] })
+    rank.arrive({ kind: Kind.expose, peerId: rank.granted, offset: ADDRESS })
+    rank.arrive({ kind: Kind.data, peerId: rank.granted, bytes: PART_BYTES }, new Uint8Array(PART_BYTES))
+    expect(rank.lost).to.deep.equal([])
+    expect(await received).to.have.property('0', 'ERR_TRUNCATE')
+  })
+})
+
 describe('a receive whose communicator is freed while its message is under way', () => {
   it('fails if the sender takes that message back', async () => {
     const rank = new RankWithPeer(new SilentTransport())
