@@ -26,9 +26,13 @@ function leakOf(endpoint: Endpoint, all: readonly Endpoint[], options: JobOption
   const operations = [...endpoint.waiting(), ...endpoint.buffered()].map((operation) => describeWaiting(operation))
   if (operations.length > 0 || endpoint.isBusy) return `rank ${rank} waits for [${operations.join(', ')}]`
   if (endpoint.isLimited) return `rank ${rank} watches a signal`
-  for (const { rank: other, transfers, window } of peers) {
+  for (const { rank: other, transfers, window, messagesSent, piecesSent } of peers) {
     if (transfers.size > 0 || transfers.unasked > 0) return `rank ${rank} expects a payload from rank ${other}`
-    const { owedBytes, owedSlots } = (all[other] as Endpoint).peers.get(rank).window
+    const otherEnd = (all[other] as Endpoint).peers.get(rank)
+    // At the end of a job, the launcher would take a difference for lost messages.
+    if (messagesSent !== otherEnd.messagesReceived || piecesSent !== otherEnd.piecesReceived)
+      return `ranks ${rank} and ${other} have counted different numbers of messages`
+    const { owedBytes, owedSlots } = otherEnd.window
     const [bytes, slots] = [window.availableBytes + owedBytes - window.growth, window.availableSlots + owedSlots]
     if (bytes !== options.windowBytes || slots !== options.windowSlots)
       return `rank ${rank} has credit for ${bytes} bytes and ${slots} messages to rank ${other}`
