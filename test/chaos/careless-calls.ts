@@ -78,11 +78,9 @@ function collectiveStep({ random, size, lengths, mayDisagree }: Plan, number: nu
 /** Begins one collective many times at once. A rank that only sends in it gets so far ahead that the board has no room. */
 function repeatedStep(plan: Plan, number: number): Step {
   const step = collectiveStep({ ...plan, lengths: plan.lengths.slice(0, 3), mayDisagree: false }, number, 0)
-  return async (comm, signal) => {
-    await allOver(
-      plan,
-      Array.from({ length: REPEATS }, () => step(comm, signal)),
-    )
+  return (comm, signal) => {
+    const calls = Array.from({ length: REPEATS }, () => step(comm, signal))
+    return allOver(plan, calls)
   }
 }
 
@@ -176,7 +174,7 @@ function messageStep(plan: Plan, tag: number): Step {
       tell(`sent message ${index} of tag ${tag} from ${comm.rank}`)
     })
     const probe = async (): Promise<unknown> => comm.probe(source, { tag, signal })
-    // A long message is then on its way, but nobody takes it.
+    // If the message is long, this only asks for its payload. Then nobody receives it.
     const fetch = async (): Promise<unknown> => probe().then(() => comm.tryReceive(source, { tag }))
     const asked = random.pick([receiveAll, receiveAll, receiveAll, probe, fetch, () => {}])
     await allOver(plan, [...sends, pause(random.below(8)).then<unknown>(asked)])

@@ -3,7 +3,7 @@ import type { Communicator } from '../../src/index.ts'
 
 /** What it writes into them. */
 const REUSED = -7
-const MAKERS = ['duplicate', 'split', 'subset', 'cartesian']
+const RETURN_A_COMMUNICATOR = ['duplicate', 'split', 'subset', 'cartesian']
 
 type Method = (...values: unknown[]) => unknown
 
@@ -34,7 +34,7 @@ export class Reuse {
         const member: unknown = Reflect.get(comm, name)
         if (typeof member !== 'function') return member
         const method = member.bind(comm) as Method
-        if (!MAKERS.includes(name)) return (...values: unknown[]) => this.#call(name, method, values)
+        if (!RETURN_A_COMMUNICATOR.includes(name)) return (...values: unknown[]) => this.#call(name, method, values)
         return async (...values: unknown[]) => this.wrap((await method(...values)) as Communicator)
       },
     })
