@@ -22,6 +22,8 @@ export class Transfers {
   /** Memory of transfers that were given up. The peer may still write there, so it is never freed. */
   readonly #lent: Uint8Array[] = []
   #nextId = 1
+  /** The peer's number of the latest message that it has taken back. A transport may have copied a later piece of it before that. */
+  #withdrawnId: number | undefined = undefined
 
   constructor(connection: Connection, outstanding: Outstanding, delivery: Delivery) {
     this.#connection = connection
@@ -55,6 +57,7 @@ export class Transfers {
 
   /** The peer takes back message `id`. Returns the message if its payload was still due. */
   withdrawn(id: number): Arrival | undefined {
+    this.#withdrawnId = id
     const arrival = this.#announced.get(id)
     if (arrival === undefined) return undefined
     this.#announced.delete(id)
@@ -93,7 +96,8 @@ export class Transfers {
     this.#connection.piecesReceived++
     if (header.peerId === 0) return this.#unasked(header, body)
     const transfer = this.#transfers.get(header.peerId)
-    if (transfer === undefined) return `data for unknown operation ${header.peerId}`
+    if (transfer === undefined)
+      return header.id === this.#withdrawnId ? undefined : `data for unknown operation ${header.peerId}`
     const problem = transfer.add(header.offset, header.bytes, body)
     if (problem === undefined && transfer.isComplete) this.#complete(transfer)
     return problem

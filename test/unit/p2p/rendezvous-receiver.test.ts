@@ -1,7 +1,7 @@
 import { expect } from 'chai'
 import { setImmediate as turn } from 'node:timers/promises'
 import { Codec } from '../../../src/wire/codec.ts'
-import { FLAG_IN_PACKETS, FLAG_NOTICE, Header, Kind } from '../../../src/wire/header.ts'
+import { FLAG_IN_PACKETS, FLAG_NOTICE, FLAG_PIECE, Header, Kind } from '../../../src/wire/header.ts'
 import { PART_BYTES } from '../../../src/wire/parts.ts'
 import { Code } from '../../../src/wire/payload.ts'
 import { PEER, RankWithPeer, scope, TAG } from '../../support/scripted-peer.ts'
@@ -182,6 +182,32 @@ describe('a payload in parts', () => {
     rank.data(PART_BYTES)
     await received
     expect(waiting()).to.equal(0)
+  })
+})
+
+describe('a payload whose array the sender transfers after the first piece', () => {
+  const PIECE = 4096
+
+  function withdraw(): { rank: RankWithPeer; received: Promise<unknown> } {
+    const rank = new RankWithPeer(new SilentTransport())
+    const received = rank.receive()
+    rank.arrive({ kind: Kind.announce, tag: TAG, type: Code.Buffer, bytes: 2 * PIECE + 1, id: ID })
+    rank.arrive({ kind: Kind.data, id: ID, peerId: rank.granted, bytes: PIECE }, new Uint8Array(PIECE))
+    rank.arrive({ kind: Kind.refuse, id: ID, flags: FLAG_PIECE })
+    return { rank, received }
+  }
+
+  it('leaves its receive to the next message, also if the transport had copied the short last piece', async () => {
+    const { rank, received } = withdraw()
+    rank.arrive({ kind: Kind.data, id: ID, peerId: rank.granted, offset: 2 * PIECE, bytes: 1 }, new Uint8Array(1))
+    rank.arrive({ kind: Kind.eager, tag: TAG, type: Code.Buffer, bytes: 1 }, Uint8Array.of(7))
+    expect(await received).to.deep.equal(Buffer.of(7))
+  })
+
+  it('does not excuse a piece of another payload', async () => {
+    const { rank, received } = withdraw()
+    rank.arrive({ kind: Kind.data, id: ID + 1, peerId: rank.granted, bytes: 1 }, new Uint8Array(1))
+    expect(await failure(received)).to.include('ERR_PROTOCOL')
   })
 })
 
