@@ -14,6 +14,8 @@ import type { Holder } from './reuse.ts'
 export const PATIENCE = 30
 /** Elements of a message that no network sends whole. */
 const LONG = 70_000
+/** Elements of a message whose last piece has only one of them. */
+const WITH_SHORT_END = 2 ** 16 + 1
 /** More than the records by which a rank may be ahead on the board. */
 const REPEATS = 70
 /** `scatterArray` is the same collective as `scatter`, with another result. */
@@ -181,6 +183,51 @@ function messageStep(plan: Plan, tag: number): Step {
   }
 }
 
+/** The new owners of transferred memory. They leave it as it is until the job ends, because another rank may still use it. */
+const OWNERS = new WeakMap<Plan, ArrayBufferLike[]>()
+
+function transfer(plan: Plan, { buffer }: Uint32Array | Float32Array): void {
+  OWNERS.set(plan, [...(OWNERS.get(plan) ?? []), structuredClone(buffer, { transfer: [buffer as ArrayBuffer] })])
+}
+
+/**
+ * Each rank sends an array and then a word. It may transfer that array or its target meanwhile, and the target may not fit. Only the call
+ * that has such an array may fail for that. `Reuse` passes arrays of these types as they are.
+ */
+function unfitStep(plan: Plan, tag: number): Step {
+  const { random, size, lengths, pause } = plan
+  const [length, shift] = [random.chance(0.7) ? WITH_SHORT_END : random.pick(lengths), random.below(size)]
+  const make = (): Uint32Array => Uint32Array.from({ length }, (_, index) => index + 1)
+  const maybeTransfer = (array: Uint32Array | Float32Array): void => {
+    if (random.chance(0.5)) void pause(random.below(10)).then(() => transfer(plan, array))
+  }
+  return async (comm, signal) => {
+    const [destination, source] = [(comm.rank + shift) % size, (comm.rank + size - shift) % size]
+    const options = { tag, signal }
+    const array = make()
+    const sent = comm.send(array, destination, options).catch((error: unknown) => {
+      if (!(error instanceof TypeError && array.length === 0)) throw error
+    })
+    maybeTransfer(array)
+    const receive = async (): Promise<void> => {
+      const target = random.pick([undefined, make().fill(0), new Uint32Array(length >> 1), new Float32Array(length)])
+      if (target === undefined) {
+        const value = await comm.receive(source, options)
+        if (value === 'end') return
+        expectEqual(value, make(), 'a send whose array may be transferred')
+        return expectEqual(await comm.receive(source, options), 'end', 'the receive after it')
+      }
+      maybeTransfer(target)
+      const isFilled = await comm.receiveInto(target, source, options).then(Boolean, (error: unknown) => {
+        if (isMpiError(error) && (error.code === 'ERR_TRUNCATE' || error.code === 'ERR_MISMATCH')) return false
+        throw error
+      })
+      if (isFilled && target.length > 0) expectEqual(target, make(), 'a receive whose target may not fit')
+    }
+    await allOver(plan, [sent, comm.send('end', destination, options), pause(random.below(3)).then(receive)])
+  }
+}
+
 /** Each makes a communicator with the same ranks. */
 const MAKERS: readonly ((comm: Communicator) => Promise<Communicator | undefined>)[] = [
   (comm) => comm.duplicate(),
@@ -197,6 +244,7 @@ function chooseStep(plan: Plan, number: number): Step {
   }
   if (random.chance(0.4)) return collectiveStep(plan, number)
   if (random.chance(0.4)) return random.pick([segmentedStep, repeatedStep, valueStep, exchangeStep])(plan, number)
+  if (random.chance(0.2)) return unfitStep(plan, number)
   if (random.chance(0.9)) return messageStep(plan, number)
   return async (comm) => (comm.name === 'world' ? undefined : comm.free())
 }

@@ -245,6 +245,8 @@ class MemoryTransport implements Transport {
 
   expose(_peer: number, body: ArrayBufferView): number | undefined {
     if (this.#network.settings.direct === 'no') return undefined
+    // Shared memory gives this address for an array that was transferred.
+    if (byteLengthOf(body) === 0) return 0
     return this.#network.expose(new Uint8Array(body.buffer, body.byteOffset, body.byteLength))
   }
 
