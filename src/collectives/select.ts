@@ -2,6 +2,7 @@
  * Chooses the algorithm for each collective call, by one table. It may use only facts that every rank of the call knows. Otherwise the
  * ranks would follow different algorithms and wait for ever.
  */
+import { ranksText } from '../text.ts'
 
 export interface Facts {
   readonly size: number
@@ -126,6 +127,19 @@ export function parseAlgorithms(text: string): Algorithms {
     chosen[collective] = pick(`algorithm for ${collective}`, right, algorithmsOf(collective), REPLACED[collective])
   }
   return chosen
+}
+
+/** A warning if the ranks have different values of `ZMPI_ALGORITHM`. Index: rank. */
+export function warningOfAlgorithms(texts: readonly (string | undefined)[]): string | undefined {
+  const ranks = new Map<string, number[]>()
+  for (const [rank, text] of texts.entries()) {
+    const value = text ? JSON.stringify(text) : 'not set'
+    if (!ranks.has(value)) ranks.set(value, [])
+    ranks.get(value)?.push(rank)
+  }
+  if (ranks.size < 2) return undefined
+  const values = [...ranks].map(([value, having]) => `${value} on ${ranksText(having)}`).join(', but ')
+  return `ZMPI_ALGORITHM is ${values}. Collectives may hang or give wrong results: give all ranks the same value`
 }
 
 /** The legal name that is meant, or what has replaced it. */

@@ -3,7 +3,7 @@
  * so everything that would keep the job from starting is found here.
  */
 import { bufferBytes, spinMicroseconds } from '../protocol/environment.ts'
-import { parseAlgorithms } from '../collectives/select.ts'
+import { parseAlgorithms, warningOfAlgorithms } from '../collectives/select.ts'
 import { isWindows } from '../protocol/windows.ts'
 import { counted } from '../text.ts'
 import { warningOfOtherSystem } from '../transport/native.ts'
@@ -41,7 +41,8 @@ export function planJob(
   environment: NodeJS.ProcessEnv,
   lost: ReadonlySet<string> = new Set(),
 ): Plan {
-  for (const { environment: own } of options.applications) checkVariables({ ...environment, ...own })
+  const environments = options.applications.map(({ environment: own }) => ({ ...environment, ...own }))
+  for (const variables of environments) checkVariables(variables)
   const warnings: string[] = []
   const choice = chooseHosts(options, environment, (text) => warnings.push(text))
   const { entries, ownName = machine.name, launcher, origin } = choice
@@ -80,6 +81,9 @@ export function planJob(
   warnings.push(...mapping.warnings, ...(warning === undefined ? [] : [warning]))
   const ofInstallation = size > 1 && options.transport !== 'zmq' ? warningOfOtherSystem() : undefined
   if (ofInstallation !== undefined) warnings.push(ofInstallation)
+  const forced = mapping.placements.map(({ application }) => environments[application]?.['ZMPI_ALGORITHM'])
+  const ofAlgorithms = warningOfAlgorithms(forced)
+  if (ofAlgorithms !== undefined) warnings.push(ofAlgorithms)
   if (cannotBind)
     warnings.push('--bind-to core needs taskset (of util-linux, for Linux), which is not in PATH: ranks are not bound')
   for (const { kind, path } of size > 1 ? programs : [])

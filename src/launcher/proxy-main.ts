@@ -373,6 +373,7 @@ async function introduce(place: RankPlace, { token = '', job }: Rendezvous, via:
     via,
     address: wanted === undefined ? towards : addressOn(wanted),
     isChosen: wanted !== undefined,
+    algorithms: process.env['ZMPI_ALGORITHM'],
   }
 }
 

@@ -98,6 +98,8 @@ export interface Registrant {
   /** The address of the proxy on that way, or on the network that its user has chosen. */
   readonly address: string
   readonly isChosen: boolean
+  /** Its `ZMPI_ALGORITHM`. */
+  readonly algorithms?: string | undefined
 }
 
 /** About a stream of a rank, one half of which is in the launcher and the other in an agent. */

@@ -58,6 +58,15 @@ describe('ranks that know each other by variables @more', function () {
       expect(ended[0]?.stdout).to.match(/^P0P1P2\non \S+ sum 3 last 299999 neighbours 3\n$/)
     })
 
+  it('are warned if only some of them have ZMPI_ALGORITHM', async () => {
+    const forced = { ZMPI_ALGORITHM: 'scan=recursive-doubling' }
+    const ended = await asRanks(3, RING, (rank) => ({ ...torchrun(rank), ...SECRET, ...(rank === 0 && forced) }))
+    expect(ended.map(({ code }) => code)).to.deep.equal([0, 0, 0])
+    expect(ended[0]?.stderr).to.match(
+      /^zmpi: warning: ZMPI_ALGORITHM is "scan=recursive-doubling" on rank 0, but not set on ranks 1–2\. .*wrong results/,
+    )
+  })
+
   it('all end with the code of the one that fails', async () => {
     const ended = await asRanks(3, [program('fail.mjs'), 'exit', '2'], (rank) => ({ ...torchrun(rank), ...SECRET }))
     expect(ended.map(({ code }) => code)).to.deep.equal([3, 3, 3])

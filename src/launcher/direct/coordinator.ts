@@ -7,6 +7,7 @@
  */
 import { randomBytes, randomInt } from 'node:crypto'
 import type { Engine } from '../../bootstrap/engine.ts'
+import { warningOfAlgorithms } from '../../collectives/select.ts'
 import { pause } from '../../globals.ts'
 import { createLogger } from '../../logger.ts'
 import { version } from '../../package.ts'
@@ -148,6 +149,8 @@ export class Coordinator {
   async #runJob(): Promise<number> {
     const { size, lease, killGrace, transport, logLevel } = this.#options
     const placements = this.#registration.placements()
+    const warning = warningOfAlgorithms(placements.map(({ registrant }) => registrant.algorithms))
+    if (warning !== undefined) process.stderr.write(`zmpi: warning: ${warning}\n`)
     const sharing = await this.#sharing.share(transport === 'zmq' ? [] : placements)
     const facts = { job: this.#job, transport, logLevel, isInsecure: this.#isInsecure, lease, sharing }
     const output = new Output({ stdout: process.stderr, stderr: process.stderr, shared: true }, { size }, () => {})

@@ -44,6 +44,12 @@ describe('planJob', () => {
     expect(() => plan('-n 4 a.js', environment)).to.throw(UsageError, 'mpiprocs gives the slots')
   })
 
+  it('warns if its programs force different algorithms', () => {
+    const own = '--oversubscribe -n 1 a.js : -n 2 -x ZMPI_ALGORITHM=allreduce=blocks b.ts'
+    expect(plan(own).warnings.join()).to.include('is not set on rank 0, but "allreduce=blocks" on ranks 1–2')
+    expect(plan(own, { ZMPI_ALGORITHM: 'allreduce=blocks' }).warnings.join()).not.to.include('ZMPI_ALGORITHM')
+  })
+
   it('resolves each program of the line', () => {
     expect(plan('-n 1 a.js : -n 2 b.ts').programs.map(({ kind }) => kind)).to.deep.equal(['javascript', 'typescript'])
   })
