@@ -43,7 +43,7 @@ function remedyOfDeadlock(report: string): string {
     return 'the other ranks serve a pool: let all ranks call resume() before, and pool(tasks, (remotes) => …) in each step'
   const [, call] = / in (lines|rows|writeArray)\(\)/.exec(report) ?? []
   return call === undefined
-    ? 'if these ranks serve a pool, give pool() a function as second argument: then all ranks go on after it'
+    ? 'if these ranks serve a pool, give pool() a function as second argument: only rank 0 runs that function, and all ranks go on after it'
     : `the other ranks serve a pool and never call ${call}(): pass the communicator self as its last argument`
 }
 

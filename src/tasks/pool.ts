@@ -26,13 +26,24 @@ export { startPool, type PoolSettings, type StartedPool } from './start-pool.ts'
 export type { CallOptions, MapOptions, PoolOptions, Remote, Remotes } from './remotes.ts'
 export type { Tasks } from './server.ts'
 
-/** To the ranks that serve: a piece of work, or the end with the one result of the body or what it has thrown. */
+/** The one result of the body, or what it has thrown. */
+type BodyOutcome = { readonly results: readonly unknown[] } | { readonly failure: Thrown }
+
+/** To the ranks that serve. */
 type ServerOrder =
   | Piece
-  | { readonly results: readonly unknown[] }
-  | { readonly failure: Thrown }
+  | BodyOutcome
   /** The other items of the piece are not needed. */
   | { readonly isOver: true }
+
+/** A pool as rank 0 has it. */
+interface Dealing {
+  readonly ranks: Communicator
+  readonly tasks: Tasks
+  readonly dealer: Dealer
+  /** The body has ended, and no rank runs a task. */
+  hasEnded: boolean
+}
 
 const ORDER = { tag: 1 }
 const REPLY = { tag: 2 }
@@ -40,6 +51,7 @@ const REPLY = { tag: 2 }
 const PATIENCE = 500
 /** Milliseconds for which tasks wait for ranks before a terminal shows how to use all cores. */
 const ADVICE_TIME = 2000
+const FINALIZED = 'communication has ended while tasks of the pool ran; await all calls and maps before finalize()'
 
 /** Why this rank can start no other pool now. */
 let refusal: string | undefined
@@ -84,23 +96,15 @@ export async function pool(
     refusal = `a task cannot start a pool: its rank serves the pool of ${names}; call the function itself, which runs here`
     // The first task may kill this rank.
     await session.untilHeard()
-    if (typeof second !== 'function') {
-      await serve(ranks, tasks)
-      await finalize()
-      process.exit()
-    }
-    try {
-      return await serve(ranks, tasks)
-    } finally {
-      refusal = undefined
-      allowFailure(false)
-      await ranks.free()
-    }
+    if (typeof second === 'function') return await serveBody(ranks, tasks)
+    await serve(ranks, tasks)
+    return await endWithCaller()
   }
   const dealer = new Dealer(Object.values(tasks))
+  const dealing: Dealing = { ranks, tasks, dealer, hasEnded: false }
   const remotes = createRemotes(Object.keys(tasks), dealer, options) as Remotes<Tasks>
   const others = Array.from({ length: ranks.size - 1 }, (_, index) => index + 1)
-  for (const rank of [0, ...others.toReversed()]) dealer.add(workerOn(ranks, rank, dealer, tasks))
+  for (const rank of [0, ...others.toReversed()]) dealer.add(workerOn(rank, dealing))
   if (others.length > 0)
     refusal = `the other ranks already serve the pool of ${names}; give all tasks to one pool, or end each pool before the next one: give it a function as second argument`
   if (typeof second !== 'function') {
@@ -112,14 +116,14 @@ export async function pool(
     })
     return remotes
   }
-  const end = async (order: ServerOrder): Promise<void> => {
+  const end = async (outcome: BodyOutcome): Promise<void> => {
     // The others may still run what nobody waits for.
     dealer.expect(new Link(() => {}))
-    await dealer.until(() => !dealer.isBusy)
+    // The flag is set in the test, because a further call may come before this function goes on.
+    await dealer.until(() => (dealing.hasEnded = !dealer.isBusy))
     // A rank that has died gets nothing. One rank alone sends to nobody, which refuses the same values.
-    await Promise.allSettled((others.length > 0 ? others : [PROC_NULL]).map((rank) => ranks.send(order, rank, ORDER)))
+    await Promise.allSettled((others.length > 0 ? others : [PROC_NULL]).map((rank) => ranks.send(outcome, rank, ORDER)))
     await ranks.free()
-    refusal = undefined
   }
   let result: unknown
   try {
@@ -128,16 +132,41 @@ export async function pool(
     return result
   } catch (error) {
     const named = nameValue(error, 'pool: result', [result])
-    await end({ failure: describeThrown(named, 0, 'the body of a pool on rank 0') })
+    // After finalize(), the others can be told nothing. That error must not hide the one of the body.
+    await end({ failure: describeThrown(named, 0, 'the body of a pool on rank 0') }).catch(() => {})
     throw named
+  } finally {
+    refusal = undefined
   }
 }
 
-/** Runs what rank 0 asks for, until it ends the pool or itself. */
-async function serve(ranks: Communicator, tasks: Tasks): Promise<unknown> {
+/** Serves while rank 0 runs the body, and settles as that does. */
+async function serveBody(ranks: Communicator, tasks: Tasks): Promise<unknown> {
+  try {
+    const outcome = await serve(ranks, tasks)
+    if (outcome === undefined) {
+      // This throws if communication has ended here. Else rank 0 has ended in the body, and no rank has a result to go on with.
+      await ranks.receive(PROC_NULL)
+      return await endWithCaller()
+    }
+    if ('results' in outcome) return outcome.results[0]
+    throw await reviveThrown(outcome.failure, Object.values(tasks))
+  } finally {
+    refusal = undefined
+    allowFailure(false)
+    await ranks.free()
+  }
+}
+
+async function endWithCaller(): Promise<never> {
+  await finalize()
+  process.exit()
+}
+
+/** Runs what rank 0 asks for. Resolves with the outcome of the body, or with undefined if rank 0 or the communication has ended. */
+async function serve(ranks: Communicator, tasks: Tasks): Promise<BodyOutcome | undefined> {
   for await (const { value: order } of ranks.messages<ServerOrder>(0, ORDER)) {
-    if ('results' in order) return order.results[0]
-    if ('failure' in order) throw await reviveThrown(order.failure, Object.values(tasks))
+    if ('results' in order || 'failure' in order) return order
     if ('isOver' in order) continue
     // On rank 0, the program's timers and sockets get their turns between pieces.
     if (ranks.rank === 0) await new Promise((resolve) => setImmediate(resolve))
@@ -145,9 +174,14 @@ async function serve(ranks: Communicator, tasks: Tasks): Promise<unknown> {
     await perform(tasks, piece, {
       rank: ranks.rank,
       send: async (reply) => {
-        // If rank 0 has ended, nobody needs the reply, and the loop ends.
-        await ranks.send(reply, 0, REPLY).catch(() => {})
-        return reply.isLast || ranks.tryReceive(0, ORDER) === undefined
+        // If rank 0 or the communication has ended, nobody needs the reply, and the loop ends.
+        try {
+          await ranks.send(reply, 0, REPLY).catch(() => {})
+          return reply.isLast || ranks.tryReceive(0, ORDER) === undefined
+        } catch (error) {
+          if (error instanceof MpiError && error.code === 'ERR_FREED') return false
+          throw error
+        }
       },
     })
   }
@@ -155,7 +189,8 @@ async function serve(ranks: Communicator, tasks: Tasks): Promise<unknown> {
 }
 
 /** A rank that serves, as the dealer on rank 0 sees it. */
-function workerOn(ranks: Communicator, rank: number, dealer: Dealer, tasks: Tasks): Worker {
+function workerOn(rank: number, dealing: Dealing): Worker {
+  const { ranks, tasks, dealer } = dealing
   /** Of rank 0, from its first piece on. */
   let serving: Promise<unknown> | undefined
   /** False if the rank had ended before it got its piece. */
@@ -173,8 +208,11 @@ function workerOn(ranks: Communicator, rank: number, dealer: Dealer, tasks: Task
         if (!(error instanceof MpiError)) throw error
         if (error.code !== 'ERR_TIMEOUT') {
           if (error.code === 'ERR_RANK_FAILED') dropReplies(ranks, rank)
-          const [, how = error.message] = /: rank \d+ (?:has failed \((.*)\))?/s.exec(error.message) ?? []
-          return void dealer.died(worker, how, { hasBegun: await hasBegun })
+          if (error.code === 'ERR_FREED')
+            dealer.refuse(new MpiError('ERR_FREED', FINALIZED, { operation: 'pool' }), true)
+          const [, failed, ended = error.message] =
+            /: rank \d+ (?:has failed \((.*)\)|(has .*))/s.exec(error.message) ?? []
+          return void dealer.died(worker, failed ?? ended, { hasBegun: await hasBegun })
         }
         await dealer.until(() => dealer.isNeeded)
       }
@@ -185,16 +223,24 @@ function workerOn(ranks: Communicator, rank: number, dealer: Dealer, tasks: Task
     places: 1,
     isFar: session.hosts?.[rank] !== session.hosts?.[0],
     send(id, piece, isLimited) {
+      if (dealing.hasEnded) {
+        const text = `the task ${piece.task} cannot start, because the body of its pool has ended; await all calls and maps in the body`
+        throw new MpiError('ERR_FREED', text, { operation: piece.task })
+      }
       latestId = id
-      if (rank === 0) serving ??= serve(ranks, tasks)
       hasBegun = ranks.send(piece, rank, ORDER).then(
         () => true,
         () => false,
       )
+      if (rank === 0) serving ??= serve(ranks, tasks)
       void receive(id, isLimited)
     },
     leave() {
-      ranks.send({ isOver: true }, rank, ORDER).catch(() => {})
+      try {
+        ranks.send({ isOver: true }, rank, ORDER).catch(() => {})
+      } catch {
+        // Communication has ended.
+      }
     },
   }
   return worker

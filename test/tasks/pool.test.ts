@@ -121,6 +121,44 @@ describe('a pool', function () {
     expect((await zmpirun(['-n', '2', 'node', '--input-type=module', '-e', text])).code).to.equal(4)
   })
 
+  for (const size of [1, 3]) {
+    it(`refuses work after its body has ended, on ${size} @more`, async () => {
+      const job = await zmpirun(['-n', String(size), '--no-label', '--strict', program('after-the-body.ts')])
+      expect(job).to.include({ code: 0, stdout: 'done\n', stderr: '' })
+    })
+
+    for (const when of ['before', 'during', 'in a body'])
+      it(`rejects calls with ERR_FREED if rank 0 calls finalize() ${when}, on ${size} @more`, async () => {
+        const job = await zmpirun(['-n', String(size), '--no-label', program('finalizes.ts'), when])
+        expect(job, job.stderr).to.include({ code: 0, stdout: 'done\n' })
+      })
+  }
+
+  it('lets no rank go on without a result if rank 0 ends in the body @more', async () => {
+    const text = `import { pool } from 'zmpi/pool'
+      console.log(await pool({ abs: Math.abs }, async ({ abs }) => process.exit(await abs(0))))`
+    const job = await zmpirun(['-n', '3', '--strict', 'node', '--input-type=module', '-e', text])
+    expect(job).to.include({ code: 0, stdout: '', stderr: '' })
+  })
+
+  it('says that a rank has ended if its task calls finalize() @more', async () => {
+    const text = `import { finalize } from 'zmpi'
+      import { pool } from 'zmpi/pool'
+      const { end } = await pool({ end: finalize })
+      await end().catch((error) => console.log(error.code, error.message))`
+    const job = await zmpirun(['-n', '2', '--no-label', 'node', '--input-type=module', '-e', text])
+    expect(job).to.include({ code: 0, stdout: 'ERR_RANK_FAILED rank 1 has ended while it ran the task end\n' })
+  })
+
+  it('tells a body that waits for the other ranks that it runs alone @more', async () => {
+    const text = `import { world } from 'zmpi'
+      import { pool } from 'zmpi/pool'
+      await pool({ abs: Math.abs }, () => world.barrier())`
+    const { code, stderr } = await zmpirun(['-n', '2', 'node', '--input-type=module', '-e', text])
+    expect(code).to.equal(70)
+    expect(stderr).to.include('only rank 0 runs that function')
+  })
+
   it('takes the options that follow its body @more', async () => {
     const text = `import { world } from 'zmpi'
       import { pool } from 'zmpi/pool'
