@@ -3,11 +3,13 @@
  * what docs/tasks.md promises. The checks hold for any timing, unless a rank stands still for 5 s.
  * Prints `well`, or the settings and each broken promise.
  *
- * Arguments: the seed, and `started` for `startPool` or `job` for `pool`. `scarce` is a started pool whose processes are refused memory.
+ * Arguments: the seed, and `started` for `startPool`, `job` for `pool`, or `bodies` for several pools with a body. `scarce` is a started
+ * pool whose processes are refused memory.
  */
 import { readFileSync } from 'node:fs'
 import { setImmediate as nextTurn, setTimeout as pause } from 'node:timers/promises'
 import { inspect, isDeepStrictEqual } from 'node:util'
+import { world } from 'zmpi'
 import { pool, startPool, type CallOptions, type MapOptions, type Remotes } from 'zmpi/pool'
 import { Random } from '../support/random.ts'
 import { first, second, WAYS, type Plan, type Start } from './pool-tasks.ts'
@@ -15,10 +17,11 @@ import { first, second, WAYS, type Plan, type Start } from './pool-tasks.ts'
 type Tasks = typeof import('./pool-tasks.ts')
 type Task = Remotes<Tasks>['first']
 
-const STEPS = 60
+const [STEPS, BODIES] = [60, 6]
 const random = new Random(Number(process.argv[2]))
-const isStarted = process.argv[3] !== 'job'
-const isScarce = process.argv[3] === 'scarce'
+const kind = process.argv[3]
+const isScarce = kind === 'scarce'
+const isStarted = kind === 'started' || isScarce
 
 const common = { retries: random.pick([0, 0, 1]), copyArguments: random.pick([undefined, false]) }
 const own = {
@@ -33,6 +36,9 @@ const hasDeaths = random.chance(0.35) || isScarce
 const hasLimits = random.chance(0.5)
 const ending = isStarted ? random.pick(['waits', 'waits', 'finishes', 'finishes', 'closes'] as const) : 'waits'
 const mayRepeat = hasDeaths && settings.retries > 0
+// After its body, a pool excuses no death.
+const hasLateDeaths = hasDeaths && kind !== 'bodies' && random.chance(0.5)
+const loadsBadly = isStarted && random.chance(0.3)
 
 const problems = new Set<string>()
 const check = (isKept: boolean, text: string): void => void (isKept || problems.add(text))
@@ -43,6 +49,10 @@ const [calls, unstarted] = [new Set<number>(), new Set<number>()]
 let plans = 0
 let results = 0
 let hasMapEndedEarly = false
+/** After the death of a rank, no further pool can start. */
+let mayDie = hasDeaths && kind !== 'bodies'
+/** The plans below this id belong to bodies that have ended. */
+let endedPlans = 0
 
 function planOf(isLimited: boolean, trouble: number): Plan {
   const id = plans++
@@ -53,7 +63,8 @@ function planOf(isLimited: boolean, trouble: number): Plan {
     : id
   let end: Plan['end'] = 'returns'
   if (random.chance(trouble)) end = random.pick(['throws', 'returns a function'] as const)
-  else if (hasDeaths && random.chance(0.015)) end = random.pick(['exits', 'is killed'] as const)
+  else if (mayDie && random.chance(0.015))
+    end = hasLateDeaths ? 'is killed later' : random.pick(['exits', 'is killed'] as const)
   // In `pool`, such a task would keep its rank.
   else if (hasDeaths && isLimited && isStarted && random.chance(0.05)) end = random.pick(['hangs', 'loops'] as const)
   return { id, way, time, end, load }
@@ -71,7 +82,8 @@ function checkError(error: unknown, failed: readonly Plan[], { signal, timeout }
     (code === 'ERR_BUSY' && settings.queueLimit !== undefined && failed.every(({ id }) => calls.has(id))) ||
     (code === 'ERR_TIMEOUT' && timeout !== undefined) ||
     (code === 'ERR_ABORTED' && (signal?.aborted === true || ending === 'closes')) ||
-    (code === 'ERR_RANK_FAILED' && hasDeaths) ||
+    (code === 'ERR_RANK_FAILED' && mayDie) ||
+    (code === 'ERR_FREED' && failed.every(({ id }) => id < endedPlans && !calls.has(id))) ||
     (isScarce && /allocation failed|memory/.test(message)) ||
     failed.some(({ id, end }) => end === 'throws' && message === `plan ${id} has thrown`) ||
     failed.some(({ end }) => end === 'returns a function' && message.includes(': result.load is ')) ||
@@ -148,6 +160,8 @@ async function useStartedPool(): Promise<void> {
     launcher,
     oversubscribe: true,
   })
+  // Only the ranks that replace others get it.
+  if (loadsBadly) process.env['LOADS_BADLY'] = '1'
   const checkState = (isOver: boolean): void => {
     const { state } = started
     const { ranks, ready, running, waiting, done, failed } = state
@@ -176,6 +190,24 @@ async function usePool(): Promise<void> {
   await Promise.all(outcomes)
 }
 
+/** Some bodies end before their calls and maps. The calls still get their results. */
+async function useBodies(): Promise<void> {
+  if (world.rank === 0) process.env['CALLER'] = String(process.pid)
+  for (let number = 1; number <= BODIES; number++) {
+    const body = async (tasks: Remotes<Tasks>): Promise<number> => {
+      mayDie = hasDeaths && number === BODIES
+      for (let count = 0; count < STEPS / BODIES; count++) await step(tasks)
+      if (random.chance(0.3)) await Promise.all(outcomes)
+      endedPlans = plans
+      if (number % 3 === 2) throw new Error(String(number))
+      return number
+    }
+    const outcome = await pool({ first, second }, body, common).catch((error: Error) => Number(error.message))
+    if (outcome !== number) throw new Error(`body ${number} has ended with ${outcome}`)
+  }
+  await Promise.all(outcomes)
+}
+
 function checkStarts(starts: readonly Start[]): void {
   const { ranks = 0, concurrency = 1, tasksPerRank } = settings
   // Without a shared queue, a call is on its way to a rank for some time. If that rank computes, the pool gives the call to another one.
@@ -190,8 +222,8 @@ function checkStarts(starts: readonly Start[]): void {
     if (mayRepeat || !calls.has(id)) continue
     check(!unstarted.has(id), `call ${id} has started, although its error denies that`)
     const before = latest.get(`${task} ${pid}`) ?? -1
-    // Without memory, a rank may die before it has read a call. Then another rank gets that call later.
-    check(before < id || mayPass || isScarce, `call ${before} has started before call ${id}`)
+    // Without memory or by a timer, a rank may die before it has read a call. Then another rank gets that call later.
+    check(before < id || mayPass || isScarce || hasLateDeaths, `call ${before} has started before call ${id}`)
     latest.set(`${task} ${pid}`, id)
   }
   if (tasksPerRank === undefined) return
@@ -201,8 +233,8 @@ function checkStarts(starts: readonly Start[]): void {
   check(isExact && all.every((count) => count <= tasksPerRank), `the ranks have run ${all.join(', ')} tasks`)
 }
 
-await (isStarted ? useStartedPool() : usePool())
+await (isStarted ? useStartedPool() : kind === 'job' ? usePool() : useBodies())
 const lines = readFileSync(process.env['STARTS'] ?? '', 'utf8').split('\n')
 checkStarts(lines.slice(0, -1).map((line) => JSON.parse(line) as Start))
-const facts = JSON.stringify({ ...settings, hasDeaths, hasLimits, ending })
-console.log(problems.size === 0 ? 'well' : [facts, ...problems].join('\n'))
+const facts = JSON.stringify({ ...settings, hasDeaths, hasLateDeaths, hasLimits, loadsBadly, ending })
+if (world.rank === 0) console.log(problems.size === 0 ? 'well' : [facts, ...problems].join('\n'))

@@ -1,4 +1,7 @@
-/** The tasks of `pool-program.ts`. Each does what its plan says, and writes its start into the file `STARTS`. */
+/**
+ * The tasks of `pool-program.ts`. Each does what its plan says, and writes its start into the file `STARTS`. With the variable
+ * `LOADS_BADLY`, this module fails to load at random.
+ */
 import { openSync, writeSync } from 'node:fs'
 import { setTimeout as pause } from 'node:timers/promises'
 import { lock } from 'zmpi/shared'
@@ -16,7 +19,8 @@ export interface Plan {
   /** How it spends its milliseconds. */
   readonly way: (typeof WAYS)[number]
   readonly time: number
-  readonly end: 'returns' | 'throws' | 'returns a function' | 'exits' | 'is killed' | 'hangs' | 'loops'
+  readonly end:
+    'returns' | 'throws' | 'returns a function' | 'exits' | 'is killed' | 'is killed later' | 'hangs' | 'loops'
   /** It travels there and back. */
   readonly load: unknown
 }
@@ -25,8 +29,19 @@ export interface Plan {
 export type Start = readonly [id: number, task: string, pid: number, running: number]
 
 const file = openSync(process.env['STARTS'] ?? '', 'a')
+await mayFailToLoad()
 const mutex = await lock()
+if (process.env['LOADS_BADLY'] !== undefined) await mutex.run(mayFailToLoad)
 let running = 0
+
+async function mayFailToLoad(): Promise<void> {
+  if (process.env['LOADS_BADLY'] === undefined) return
+  const way = Math.floor(20 * Math.random())
+  if (way === 0) throw new Error('the module does not load')
+  if (way === 1) process.exit(0)
+  if (way === 2) process.kill(process.pid, 'SIGKILL')
+  if (way === 3) await pause(200)
+}
 
 function compute(milliseconds: number): void {
   for (const end = performance.now() + milliseconds; performance.now() < end;);
@@ -39,6 +54,7 @@ function finish(plan: Plan): Plan {
   if (plan.end === 'throws') throw new Error(`plan ${plan.id} has thrown`)
   if (plan.end === 'exits' && mayDie) process.exit(3)
   if (plan.end === 'is killed' && mayDie) process.kill(process.pid, 'SIGKILL')
+  if (plan.end === 'is killed later' && mayDie) setTimeout(() => process.kill(process.pid, 'SIGKILL'), plan.id % 10)
   return plan.end === 'returns a function' ? { ...plan, load: finish } : plan
 }
 

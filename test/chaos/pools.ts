@@ -8,12 +8,13 @@ import { program, zmpirun } from '../support/zmpirun.ts'
 const PROGRAM = fileURLToPath(new URL('pool-program.js', import.meta.url))
 
 /**
- * Returns what went wrong, or undefined. One seed in four uses `pool` instead of `startPool`, and one in three has no shared memory.
- * One started pool in five is refused memory now and then.
+ * Returns what went wrong, or undefined. One seed in four uses `pool` instead of `startPool`, and every second of those gives it bodies.
+ * One seed in three has no shared memory. One started pool in five is refused memory now and then.
  */
 export async function runPool(seed: number): Promise<string | undefined> {
   const directory = mkdtempSync(join(tmpdir(), 'zmpi-pools-'))
-  const [kind, ranks] = seed % 4 === 0 ? ['job', 1 + ((seed / 4) % 4)] : ['started', 1]
+  const [kind, ranks] =
+    seed % 4 === 0 ? [seed % 8 === 0 ? 'bodies' : 'job', 1 + (Math.floor(seed / 8) % 4)] : ['started', 1]
   const isScarce = kind === 'started' && seed % 5 === 4
   const preloads = [...(seed % 3 === 0 ? ['other-system.cjs'] : []), ...(isScarce ? ['scarce-memory.cjs'] : [])]
   const NODE_OPTIONS = preloads.map((name) => `--require=${JSON.stringify(program(name))}`).join(' ')
