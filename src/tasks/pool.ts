@@ -13,7 +13,8 @@ import { isPromise } from '../globals.ts'
 import { allowFailure, ANY_SOURCE, finalize, MpiError, PROC_NULL, world, type Communicator } from '../index.ts'
 import { Link } from '../linked-list.ts'
 import { isOptions } from '../nearest.ts'
-import { quoteForShell } from '../text.ts'
+import { quoteForShell, ranksText } from '../text.ts'
+import { setWaitLimit } from '../wait-limits.ts'
 import { preloadMessagePack } from '../wire/codec.ts'
 import { Dealer } from './dealer.ts'
 import { checkSettings, createRemotes, POOL_OPTIONS, type PoolOptions, type Remotes } from './remotes.ts'
@@ -41,6 +42,8 @@ interface Dealing {
   readonly ranks: Communicator
   readonly tasks: Tasks
   readonly dealer: Dealer
+  /** The task that each busy rank runs. */
+  readonly running: Map<number, string>
   /** The body has ended, and no rank runs a task. */
   hasEnded: boolean
 }
@@ -51,6 +54,8 @@ const REPLY = { tag: 2 }
 const PATIENCE = 500
 /** Milliseconds for which tasks wait for ranks before a terminal shows how to use all cores. */
 const ADVICE_TIME = 2000
+/** Milliseconds after the end of its body at which a pool says for which tasks it waits. */
+const SLOW_END = 5000
 const FINALIZED = 'communication has ended while tasks of the pool ran; await all calls and maps before finalize()'
 
 /** Why this rank can start no other pool now. */
@@ -101,33 +106,39 @@ export async function pool(
     return await endWithCaller()
   }
   const dealer = new Dealer(Object.values(tasks))
-  const dealing: Dealing = { ranks, tasks, dealer, hasEnded: false }
+  const dealing: Dealing = { ranks, tasks, dealer, running: new Map(), hasEnded: false }
   const remotes = createRemotes(Object.keys(tasks), dealer, options) as Remotes<Tasks>
   const others = Array.from({ length: ranks.size - 1 }, (_, index) => index + 1)
   for (const rank of [0, ...others.toReversed()]) dealer.add(workerOn(rank, dealing))
   if (others.length > 0)
     refusal = `the other ranks already serve the pool of ${names}; give all tasks to one pool, or end each pool before the next one: give it a function as second argument`
-  if (typeof second !== 'function') {
-    // Ranks that are busy with what nobody waits for would not notice the end: zmpirun ends them.
-    process.prependListener('beforeExit', () => {
-      if (!dealer.isBusy || dealer.isNeeded) return
-      dropReplies(ranks, ANY_SOURCE)
-      process.exit()
-    })
-    return remotes
-  }
+  if (typeof second === 'function') return await runBody(() => second(remotes), others, dealing)
+  // Ranks that are busy with what nobody waits for would not notice the end: zmpirun ends them.
+  process.prependListener('beforeExit', () => {
+    if (!dealer.isBusy || dealer.isNeeded) return
+    dropReplies(ranks, ANY_SOURCE)
+    process.exit()
+  })
+  return remotes
+}
+
+/** Runs the body on rank 0, and ends the pool by sending its outcome to the others. */
+async function runBody(body: () => unknown, others: readonly number[], dealing: Dealing): Promise<unknown> {
+  const { ranks, dealer, running } = dealing
   const end = async (outcome: BodyOutcome): Promise<void> => {
     // The others may still run what nobody waits for.
     dealer.expect(new Link(() => {}))
+    const timer = setWaitLimit(() => warnOfRunning(running), SLOW_END).unref()
     // The flag is set in the test, because a further call may come before this function goes on.
     await dealer.until(() => (dealing.hasEnded = !dealer.isBusy))
+    clearTimeout(timer)
     // A rank that has died gets nothing. One rank alone sends to nobody, which refuses the same values.
     await Promise.allSettled((others.length > 0 ? others : [PROC_NULL]).map((rank) => ranks.send(outcome, rank, ORDER)))
     await ranks.free()
   }
   let result: unknown
   try {
-    result = await second(remotes)
+    result = await body()
     await end({ results: [result] })
     return result
   } catch (error) {
@@ -138,6 +149,17 @@ export async function pool(
   } finally {
     refusal = undefined
   }
+}
+
+/** A task that was given up may never end, and then neither does its pool. */
+function warnOfRunning(running: ReadonlyMap<number, string>): void {
+  const places = [...new Set(running.values())].map((task) => {
+    const ranks = [...running.keys()].filter((rank) => running.get(rank) === task)
+    return `the task ${task} runs on ${ranksText(ranks.toSorted((a, b) => a - b))}`
+  })
+  process.emitWarning(
+    `pool() has waited ${SLOW_END / 1000} s after its body, and goes on waiting: ${places.join(', ')}; next: if a task may never end, take startPool, which ends the tasks that were given up`,
+  )
 }
 
 /** Serves while rank 0 runs the body, and settles as that does. */
@@ -190,7 +212,7 @@ async function serve(ranks: Communicator, tasks: Tasks): Promise<BodyOutcome | u
 
 /** A rank that serves, as the dealer on rank 0 sees it. */
 function workerOn(rank: number, dealing: Dealing): Worker {
-  const { ranks, tasks, dealer } = dealing
+  const { ranks, tasks, dealer, running } = dealing
   /** Of rank 0, from its first piece on. */
   let serving: Promise<unknown> | undefined
   /** False if the rank had ended before it got its piece. */
@@ -201,6 +223,7 @@ function workerOn(rank: number, dealing: Dealing): Worker {
     for (const options = !isLimited || rank === 0 ? REPLY : { ...REPLY, timeout: PATIENCE }; ;)
       try {
         const reply = await ranks.receive<Reply>(rank, options)
+        if (reply.isLast) running.delete(rank)
         dealer.replied(worker, id, reply)
         if (!reply.isLast || latestId !== id) countBacklog(reply.time, ranks.size)
         if (reply.isLast) return
@@ -212,7 +235,9 @@ function workerOn(rank: number, dealing: Dealing): Worker {
             dealer.refuse(new MpiError('ERR_FREED', FINALIZED, { operation: 'pool' }), true)
           const [, failed, ended = error.message] =
             /: rank \d+ (?:has failed \((.*)\)|(has .*))/s.exec(error.message) ?? []
-          return void dealer.died(worker, failed ?? ended, { hasBegun: await hasBegun })
+          const death = { hasBegun: await hasBegun }
+          running.delete(rank)
+          return void dealer.died(worker, failed ?? ended, death)
         }
         await dealer.until(() => dealer.isNeeded)
       }
@@ -232,6 +257,7 @@ function workerOn(rank: number, dealing: Dealing): Worker {
         () => true,
         () => false,
       )
+      running.set(rank, piece.task)
       if (rank === 0) serving ??= serve(ranks, tasks)
       void receive(id, isLimited)
     },

@@ -141,6 +141,14 @@ describe('a pool', function () {
     expect(job).to.include({ code: 0, stdout: '', stderr: '' })
   })
 
+  it('names the task for which it waits after its body @more', async () => {
+    const { code, stdout, stderr } = await zmpirun(['-n', '3', '--no-label', program('outlasts-body.ts')])
+    expect([code, stdout], stderr).to.deep.equal([0, 'ERR_TIMEOUT\n'.repeat(3)])
+    expect(stderr).to.match(
+      /pool\(\) has waited 5 s after its body, and goes on waiting: the task slow runs on rank \d;/,
+    )
+  })
+
   it('says that a rank has ended if its task calls finalize() @more', async () => {
     const text = `import { finalize } from 'zmpi'
       import { pool } from 'zmpi/pool'
