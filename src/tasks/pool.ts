@@ -164,20 +164,21 @@ function warnOfRunning(running: ReadonlyMap<number, string>): void {
 
 /** Serves while rank 0 runs the body, and settles as that does. */
 async function serveBody(ranks: Communicator, tasks: Tasks): Promise<unknown> {
+  let outcome: BodyOutcome | undefined
   try {
-    const outcome = await serve(ranks, tasks)
-    if (outcome === undefined) {
-      // This throws if communication has ended here. Else rank 0 has ended in the body, and no rank has a result to go on with.
-      await ranks.receive(PROC_NULL)
-      return await endWithCaller()
-    }
-    if ('results' in outcome) return outcome.results[0]
-    throw await reviveThrown(outcome.failure, Object.values(tasks))
+    outcome = await serve(ranks, tasks)
+    // This throws if the loop has ended because this rank can no longer communicate.
+    if (outcome === undefined) await ranks.receive(PROC_NULL)
   } finally {
     refusal = undefined
+    // This comes before any end: only then does zmpirun report an outcome that rank 0 has lost by process.exit.
     allowFailure(false)
     await ranks.free()
   }
+  // Rank 0 has ended in the body, so no rank has a result to go on with.
+  if (outcome === undefined) return await endWithCaller()
+  if ('results' in outcome) return outcome.results[0]
+  throw await reviveThrown(outcome.failure, Object.values(tasks))
 }
 
 async function endWithCaller(): Promise<never> {
