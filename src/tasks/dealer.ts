@@ -146,6 +146,12 @@ export class Dealer {
     return [...this.#workers.values()].some(({ works }) => works.size > 0)
   }
 
+  /** True while no worker can take a work, because all run only what was given up. */
+  get isStalled(): boolean {
+    const states = [...this.#workers.values()].filter(({ worker }) => !worker.isCaller || this.#workers.size === 1)
+    return states.every(({ works, left }) => works.size > 0 && left === 0)
+  }
+
   get isNeeded(): boolean {
     return this.#waiting.size + this.#away.size > 0
   }

@@ -44,6 +44,8 @@ interface Dealing {
   readonly dealer: Dealer
   /** The task that each busy rank runs. */
   readonly running: Map<number, string>
+  /** Warns of a long wait for tasks. It begins with the first task that can be given up, and anew after the body. */
+  watch: NodeJS.Timeout | undefined
   /** The body has ended, and no rank runs a task. */
   hasEnded: boolean
 }
@@ -54,8 +56,8 @@ const REPLY = { tag: 2 }
 const PATIENCE = 500
 /** Milliseconds for which tasks wait for ranks before a terminal shows how to use all cores. */
 const ADVICE_TIME = 2000
-/** Milliseconds after the end of its body at which a pool says for which tasks it waits. */
-const SLOW_END = 5000
+/** Seconds after which a pool names the tasks that keep it waiting, although the program may not need them. */
+const LONG_WAIT = 5
 const FINALIZED = 'communication has ended while tasks of the pool ran; await all calls and maps before finalize()'
 
 /** Why this rank can start no other pool now. */
@@ -106,7 +108,7 @@ export async function pool(
     return await endWithCaller()
   }
   const dealer = new Dealer(Object.values(tasks))
-  const dealing: Dealing = { ranks, tasks, dealer, running: new Map(), hasEnded: false }
+  const dealing: Dealing = { ranks, tasks, dealer, running: new Map(), watch: undefined, hasEnded: false }
   const remotes = createRemotes(Object.keys(tasks), dealer, options) as Remotes<Tasks>
   const others = Array.from({ length: ranks.size - 1 }, (_, index) => index + 1)
   for (const rank of [0, ...others.toReversed()]) dealer.add(workerOn(rank, dealing))
@@ -128,10 +130,11 @@ async function runBody(body: () => unknown, others: readonly number[], dealing: 
   const end = async (outcome: BodyOutcome): Promise<void> => {
     // The others may still run what nobody waits for.
     dealer.expect(new Link(() => {}))
-    const timer = setWaitLimit(() => warnOfRunning(running), SLOW_END).unref()
+    clearInterval(dealing.watch)
+    dealing.watch = setWaitLimit(() => warnOfRunning('after its body', running), 1000 * LONG_WAIT).unref()
     // The flag is set in the test, because a further call may come before this function goes on.
     await dealer.until(() => (dealing.hasEnded = !dealer.isBusy))
-    clearTimeout(timer)
+    clearInterval(dealing.watch)
     // A rank that has died gets nothing. One rank alone sends to nobody, which refuses the same values.
     await Promise.allSettled((others.length > 0 ? others : [PROC_NULL]).map((rank) => ranks.send(outcome, rank, ORDER)))
     await ranks.free()
@@ -149,17 +152,6 @@ async function runBody(body: () => unknown, others: readonly number[], dealing: 
   } finally {
     refusal = undefined
   }
-}
-
-/** A task that was given up may never end, and then neither does its pool. */
-function warnOfRunning(running: ReadonlyMap<number, string>): void {
-  const places = [...new Set(running.values())].map((task) => {
-    const ranks = [...running.keys()].filter((rank) => running.get(rank) === task)
-    return `the task ${task} runs on ${ranksText(ranks.toSorted((a, b) => a - b))}`
-  })
-  process.emitWarning(
-    `pool() has waited ${SLOW_END / 1000} s after its body, and goes on waiting: ${places.join(', ')}; next: if a task may never end, take startPool, which ends the tasks that were given up`,
-  )
 }
 
 /** Serves while rank 0 runs the body, and settles as that does. */
@@ -259,6 +251,7 @@ function workerOn(rank: number, dealing: Dealing): Worker {
         () => false,
       )
       running.set(rank, piece.task)
+      if (isLimited) dealing.watch ??= watchForStall(dealing)
       if (rank === 0) serving ??= serve(ranks, tasks)
       void receive(id, isLimited)
     },
@@ -271,6 +264,29 @@ function workerOn(rank: number, dealing: Dealing): Worker {
     },
   }
   return worker
+}
+
+/** Warns once if the program waits while all ranks run tasks that were given up. */
+function watchForStall({ dealer, running }: Dealing): NodeJS.Timeout {
+  let seconds = 0
+  const timer = setInterval(() => {
+    seconds = dealer.isNeeded && dealer.isStalled ? seconds + 1 : 0
+    if (seconds <= LONG_WAIT) return
+    clearInterval(timer)
+    warnOfRunning('for tasks that were given up', running)
+  }, 1000)
+  return timer.unref()
+}
+
+/** A task that was given up may never end. Then the pool would wait for ever without a word. */
+function warnOfRunning(when: string, running: Dealing['running']): void {
+  const places = [...new Set(running.values())].map((task) => {
+    const ranks = [...running.keys()].filter((rank) => running.get(rank) === task)
+    return `the task ${task} runs on ${ranksText(ranks.toSorted((a, b) => a - b))}`
+  })
+  process.emitWarning(
+    `pool() has waited ${LONG_WAIT} s ${when}, and goes on waiting: ${places.join(', ')}; next: if a task may never end, take startPool, which ends the tasks that were given up`,
+  )
 }
 
 /** Takes the replies that are here, so that zmpirun does not warn of them. Those of a dead rank may lie behind one that was lost. */

@@ -141,13 +141,23 @@ describe('a pool', function () {
     expect(job).to.include({ code: 0, stdout: '', stderr: '' })
   })
 
-  it('names the task for which it waits after its body @more', async () => {
-    const { code, stdout, stderr } = await zmpirun(['-n', '3', '--no-label', program('outlasts-body.ts')])
-    expect([code, stdout], stderr).to.deep.equal([0, 'ERR_TIMEOUT\n'.repeat(3)])
-    expect(stderr).to.match(
-      /pool\(\) has waited 5 s after its body, and goes on waiting: the task slow runs on rank \d;/,
-    )
-  })
+  for (const [size, what, warning] of [
+    [3, 'the end', /waited 5 s after its body, and goes on waiting: the task slow runs on rank \d;/],
+    [3, 'a call', /waited 5 s for tasks that were given up, and goes on waiting: the task slow runs on ranks 1.*2;/],
+    [1, 'a call', /waited 5 s for tasks that were given up, and goes on waiting: the task slow runs on rank 0;/],
+  ] as const)
+    it(`names the tasks that were given up if ${what} waits for them, on ${size} @more`, async () => {
+      const { code, stdout, stderr } = await zmpirun([
+        '-n',
+        String(size),
+        '--no-label',
+        program('keeps-ranks.ts'),
+        what,
+      ])
+      expect([code, stdout], stderr).to.deep.equal([0, 'done\n'])
+      expect(stderr).to.match(warning)
+      expect(stderr.match(/Warning/g)).to.have.length(1)
+    })
 
   it('says that a rank has ended if its task calls finalize() @more', async () => {
     const text = `import { finalize } from 'zmpi'
