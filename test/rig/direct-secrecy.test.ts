@@ -11,7 +11,8 @@ import { filesIn, readIfThere } from './traces.ts'
 
 // Other tests have secrets in their environments, too.
 const TEXT = `correct horse battery ${process.pid}`
-const TWO = ['srun', '-Q', '-N2', '--ntasks-per-node=2', '--cpus-per-task=1']
+// Slurm would choose other nodes while the job of the previous test still ends on one of these.
+const TWO = ['srun', '-Q', '-N2', '--ntasks-per-node=2', '--cpus-per-task=1', '-w', 'h1,h2']
 const ONE = ['srun', '-Q', '-N1', '-n3', '--cpus-per-task=1', '-w', 'h1']
 
 describeSlurm('the secrets of ranks that zmpirun has not started', (rig) => {

@@ -58,7 +58,8 @@ describeSlurm('three hosts, without zmpirun', (rig) => {
   ] as const)
     it(`are one job when they are components of a heterogeneous one, with ${title}`, async () => {
       const srun = ['srun', '--het-group=0,1', mpi, '-l', NODE, program('ring.mjs')]
-      const job = rig.command(['salloc', '-Q', '-N1', '-n2', ':', '-N2', '-n3', ...srun], environment)
+      const components = ['-N1', '-n2', '-w', 'h1', ':', '-N2', '-n3', '-w', 'h2,h3']
+      const job = rig.command(['salloc', '-Q', ...components, ...srun], environment)
       expect(await job.ended, job.stderr).to.equal(0)
       const lines = [1, 1, 2, 2, 3].map(
         (host, rank) => `${rank} on h${host} sum 10 last 299999 neighbours ${host === 3 ? 1 : 2}`,

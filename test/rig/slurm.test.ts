@@ -107,8 +107,8 @@ describeSlurm('zmpirun in a job of Slurm', (rig) => {
   })
 
   for (const [shell, command] of [
-    ['salloc', 'salloc -Q -N2 --ntasks-per-node=2 --cpus-per-task=2'],
-    ['srun --pty', 'srun -N2 --ntasks-per-node=2 --pty sh'],
+    ['salloc', 'salloc -Q -N2 -w h1,h2 --ntasks-per-node=2 --cpus-per-task=2'],
+    ['srun --pty', 'srun -N2 -w h1,h2 --ntasks-per-node=2 --pty sh'],
   ] as const)
     it(`starts a rank for each task from the shell of ${shell}`, async () => {
       const terminal = spawn('script', ['-qec', command, '/dev/null'], {
