@@ -14,7 +14,7 @@ const PROGRAM = fileURLToPath(new URL('pool-program.js', import.meta.url))
 export async function runPool(seed: number): Promise<string | undefined> {
   const directory = mkdtempSync(join(tmpdir(), 'zmpi-pools-'))
   const [kind, ranks] =
-    seed % 4 === 0 ? [seed % 8 === 0 ? 'bodies' : 'job', 1 + (Math.floor(seed / 8) % 4)] : ['started', 1]
+    seed % 4 === 0 ? [seed % 8 === 0 ? 'bodies' : 'job', 1 + (Math.ceil(seed / 8) % 4)] : ['started', 1]
   const isScarce = kind === 'started' && seed % 5 === 4
   const preloads = [...(seed % 3 === 0 ? ['other-system.cjs'] : []), ...(isScarce ? ['scarce-memory.cjs'] : [])]
   const NODE_OPTIONS = preloads.map((name) => `--require=${JSON.stringify(program(name))}`).join(' ')

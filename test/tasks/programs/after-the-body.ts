@@ -8,18 +8,18 @@ const tasks = { double: (n: number) => pause(5, 2 * n) }
 const REFUSAL = { code: 'ERR_FREED', message: /^the task double cannot start, because the body of its pool has ended;/ }
 
 /** The body returns a function that rank 0 calls after the pool. */
-async function expectRefusal(body: (remotes: Remotes<typeof tasks>) => () => Promise<unknown>): Promise<void> {
+async function runAfterBody(body: (remotes: Remotes<typeof tasks>) => () => Promise<unknown>): Promise<void> {
   let later: (() => Promise<unknown>) | undefined
   await pool(tasks, (remotes) => void (later = body(remotes)))
   await later?.()
 }
 
 // No task has run before.
-await expectRefusal((remotes) => () => rejects(remotes.double(1), REFUSAL))
-await expectRefusal((remotes) => () => rejects(remotes.double.map([1, 2]), REFUSAL))
-await expectRefusal((remotes) => () => rejects(remotes.double.completed([1, 2]).next(), REFUSAL))
+await runAfterBody((remotes) => () => rejects(remotes.double(1), REFUSAL))
+await runAfterBody((remotes) => () => rejects(remotes.double.map([1, 2]), REFUSAL))
+await runAfterBody((remotes) => () => rejects(remotes.double.completed([1, 2]).next(), REFUSAL))
 // The second call comes while the pool ends.
-await expectRefusal(({ double }) => {
+await runAfterBody(({ double }) => {
   const chain = rejects(
     double(1).then(async (result) => await double(await Promise.resolve(result))),
     REFUSAL,
@@ -27,7 +27,7 @@ await expectRefusal(({ double }) => {
   return () => chain
 })
 // A call that nobody has awaited still gets its result.
-await expectRefusal(({ double }) => {
+await runAfterBody(({ double }) => {
   const results = Promise.all([1, 2, 3, 4, 5].map((n) => double(n)))
   return async () => equal((await results).join(), '2,4,6,8,10')
 })
