@@ -132,7 +132,7 @@ async function runBody(body: () => unknown, others: readonly number[], dealing: 
     dealer.expect(new Link(() => {}))
     clearInterval(dealing.watch)
     dealing.watch = setWaitLimit(() => warnOfRunning('after its body', running), 1000 * LONG_WAIT).unref()
-    // The flag is set in the test, because a further call may come before this function goes on.
+    // The condition itself sets the flag, because a further call may come before this function goes on.
     await dealer.until(() => (dealing.hasEnded = !dealer.isBusy))
     clearInterval(dealing.watch)
     // A rank that has died gets nothing. One rank alone sends to nobody, which refuses the same values.

@@ -32,4 +32,9 @@ const results = await pool(tasks, async ({ die, double }) => {
   return await double.map([1, 2, 3])
 })
 deepEqual(results, [2, 4, 6])
+// A further pool needs the rank that has died.
+await rejects(
+  pool(tasks, () => 1),
+  { code: 'ERR_RANK_FAILED' },
+)
 if (world.rank === 0) console.log('gave up')
