@@ -1,5 +1,5 @@
 import { expect } from 'chai'
-import { isStandstill, isUnchanged, missingPackets } from '../../../../src/launcher/diagnosis.ts'
+import { isStandstill, isUnchanged, missingPackets } from '../../../../src/launcher/observer.ts'
 import { receiveFrom, state, states } from './states.ts'
 
 type Packets = [peer: number, sent: number, received: number][]

@@ -1,5 +1,5 @@
 import { expect } from 'chai'
-import { LossWatch } from '../../../../src/launcher/diagnosis.ts'
+import { LossWatch } from '../../../../src/launcher/observer.ts'
 
 const missing = (messages: number, received: number) => ({ source: 0, destination: 1, messages, received })
 

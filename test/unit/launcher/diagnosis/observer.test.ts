@@ -1,6 +1,7 @@
 import { expect } from 'chai'
-import { Observer, type States } from '../../../../src/launcher/diagnosis.ts'
+import type { States } from '../../../../src/launcher/diagnosis.ts'
 import { RankRecord, type Loss } from '../../../../src/launcher/ending.ts'
+import { Observer } from '../../../../src/launcher/observer.ts'
 import { receiveFrom, state, states } from './states.ts'
 
 const host = { name: 'here', user: undefined, slots: 2, cores: [], isLocal: true }

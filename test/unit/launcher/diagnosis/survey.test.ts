@@ -1,6 +1,6 @@
 import { expect } from 'chai'
 import type { AgentMessage } from '../../../../src/protocol/control.ts'
-import { Surveys } from '../../../../src/launcher/diagnosis.ts'
+import { Surveys } from '../../../../src/launcher/observer.ts'
 import { state } from './states.ts'
 
 describe('Surveys', () => {
