@@ -38,6 +38,23 @@ export async function within<T>(milliseconds: number, event: Promise<T>): Promis
   }
 }
 
+/** Milliseconds without progress after which zmpi says what it waits for. It goes on waiting. */
+export const LONG_WAIT = 5000
+const SECOND = 1000
+
+/** Asks every second whether something is stalled, and calls `tell` once if that has lasted `LONG_WAIT`. It keeps no process alive. */
+export function onLongWait(isStalled: () => boolean, tell: () => void): NodeJS.Timeout {
+  let time = 0
+  const timer = setInterval(() => {
+    time = isStalled() ? time + SECOND : 0
+    // The first look may have come at the very beginning.
+    if (time <= LONG_WAIT) return
+    clearInterval(timer)
+    tell()
+  }, SECOND)
+  return timer.unref()
+}
+
 /** At most so many milliseconds between two looks at a `Countdown` count. */
 const LONGEST_LOOK = 100
 

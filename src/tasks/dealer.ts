@@ -1,5 +1,5 @@
 /**
- * Deals the calls and maps of a program to workers. Knows neither ranks nor messages.
+ * Deals the calls and maps of a program to workers. Knows neither processes nor messages.
  *
  * Works come from sources: the calls of each task are one source, and each map is one. Sources take turns. Some items of a map travel
  * together: see `Paces`.
@@ -14,12 +14,14 @@ import { onAbort } from '../abort.ts'
 import { MpiError } from '../errors.ts'
 import { LONGEST_DELAY } from '../globals.ts'
 import { LinkedList } from '../linked-list.ts'
+import { ranksText } from '../text.ts'
 import type { CallQueue } from './call-queue.ts'
+import { Demand } from './demand.ts'
 import { Paces } from './paces.ts'
 import { Takers } from './takers.ts'
 import { nameValue } from './thrown.ts'
 import { afterReplies, errorOf, restOf, WorkerState } from './work.ts'
-import type { Death, Fail, Readiness, Reply, Source, Wait, Work, Worker } from './work.ts'
+import type { Death, Readiness, Reply, Source, Work, Worker } from './work.ts'
 
 /** For each place, the queue holds so many calls of a task, and as many more as a worker does in so many milliseconds. */
 const [QUEUED, QUEUE_TIME] = [2, 1]
@@ -35,6 +37,7 @@ const SILENT = `did not react for ${(STEPS * STEP) / 1000} s`
 const BLOCKED = `${SILENT}, although it runs no task; look for a timer or a callback that computes. The pool replaces the rank as soon as a waiting call is given up`
 
 export class Dealer {
+  readonly demand: Demand
   /** The last of them has got the latest work. */
   readonly #workers = new Map<Worker, WorkerState>()
   /** Sources that may have works, in turn. */
@@ -48,11 +51,6 @@ export class Dealer {
   /** Maps have their turn after this round of the queue. */
   #mapRound = 0
   #latestId = 0
-  /** The calls and maps that the program waits for. A map is away instead while its loop does something else. */
-  readonly #waiting = new LinkedList<Fail>()
-  readonly #away = new LinkedList<Fail>()
-  readonly #alive: NodeJS.Timeout | undefined
-  #failure: { readonly error: unknown } | undefined
   readonly #changes: (() => void)[] = []
   #isDealing = false
   #isDealingSoon = false
@@ -71,7 +69,7 @@ export class Dealer {
    */
   constructor(tasks: readonly unknown[], alive?: NodeJS.Timeout) {
     this.#tasks = tasks
-    this.#alive = alive
+    this.demand = new Demand(() => this.#tell(), alive)
   }
 
   get queue(): CallQueue | undefined {
@@ -103,35 +101,9 @@ export class Dealer {
   /** Whether a further call may wait, if `limit` others may for which no worker has a place. */
   admits(limit = Infinity): boolean {
     // After the end of the pool, the call gets that as its error.
-    const isAdmitted = limit === Infinity || this.#failure !== undefined || this.#waitingCalls < limit + this.#room
+    const isAdmitted = limit === Infinity || this.demand.isRefused || this.#waitingCalls < limit + this.#room
     if (!isAdmitted) this.#failed++
     return isAdmitted
-  }
-
-  /** The program waits for a call or a map, until `forget` is called. */
-  expect(wait: Wait): void {
-    this.#waiting.add(wait)
-    this.#tell()
-    this.#alive?.ref()
-    if (this.#failure !== undefined) wait.value(this.#failure.error)
-  }
-
-  forget(wait: Wait): void {
-    wait.list?.delete(wait)
-    if (this.#waiting.size === 0) this.#alive?.unref()
-    if (!this.isNeeded) this.#tell()
-  }
-
-  /** While the loop over a map does something else, the map does not keep this process alive. The loop may never come back. */
-  setAway(wait: Wait, isAway: boolean): void {
-    if (wait.list !== undefined) (isAway ? this.#away : this.#waiting).add(wait)
-    this.#alive?.[this.#waiting.size > 0 ? 'ref' : 'unref']()
-  }
-
-  /** From now on, everything fails with this error. @param isAll also what the program waits for already */
-  refuse(error: unknown, isAll: boolean): void {
-    this.#failure = { error }
-    if (isAll) for (const fail of [...this.#waiting, ...this.#away]) fail(error)
   }
 
   /** Tasks that all workers together run at once. */
@@ -152,8 +124,15 @@ export class Dealer {
     return states.every(({ works, left }) => works.size > 0 && left === 0)
   }
 
-  get isNeeded(): boolean {
-    return this.#waiting.size + this.#away.size > 0
+  /** `the task resize runs on ranks 1–2`, for each task that runs. */
+  get runningText(): string {
+    const ranks = new Map<string, Set<number>>()
+    for (const { worker, works } of this.#workers.values())
+      for (const { source } of works) ranks.set(source.task, (ranks.get(source.task) ?? new Set()).add(worker.rank))
+    const texts = [...ranks].map(
+      ([task, all]) => `the task ${task} runs on ${ranksText([...all].toSorted((a, b) => a - b))}`,
+    )
+    return texts.join(', ') || 'no task runs'
   }
 
   /** Workers, and what has become of all calls and items. */
@@ -168,7 +147,7 @@ export class Dealer {
     return { ready: this.#workers.size, running: running + starting, waiting, done: this.#done, failed: this.#failed }
   }
 
-  /** Resolves when `test` returns true, which may depend on the getters above. */
+  /** Resolves when `test` returns true, which may depend on the getters above and on `demand`. */
   async until(test: () => boolean): Promise<void> {
     while (!test()) await new Promise<void>((resolve) => this.#changes.push(resolve))
   }

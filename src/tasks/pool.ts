@@ -11,12 +11,12 @@ import { session } from '../bootstrap/world.ts'
 import { isDepartureError } from '../errors.ts'
 import { isPromise } from '../globals.ts'
 import { allowFailure, ANY_SOURCE, finalize, MpiError, PROC_NULL, world, type Communicator } from '../index.ts'
-import { Link } from '../linked-list.ts'
 import { isOptions } from '../nearest.ts'
-import { quoteForShell, ranksText } from '../text.ts'
-import { setWaitLimit } from '../wait-limits.ts'
+import { quoteForShell } from '../text.ts'
+import { LONG_WAIT, onLongWait, setWaitLimit } from '../wait-limits.ts'
 import { preloadMessagePack } from '../wire/codec.ts'
 import { Dealer } from './dealer.ts'
+import { Wait } from './demand.ts'
 import { checkSettings, createRemotes, POOL_OPTIONS, type PoolOptions, type Remotes } from './remotes.ts'
 import { perform, type Tasks } from './server.ts'
 import { describeThrown, nameValue, reviveThrown, type Thrown } from './thrown.ts'
@@ -42,8 +42,6 @@ interface Dealing {
   readonly ranks: Communicator
   readonly tasks: Tasks
   readonly dealer: Dealer
-  /** The task that each busy rank runs. */
-  readonly running: Map<number, string>
   /** Warns of a long wait for tasks. It begins with the first task that can be given up, and anew after the body. */
   watch: NodeJS.Timeout | undefined
   /** The body has ended, and no rank runs a task. */
@@ -56,8 +54,6 @@ const REPLY = { tag: 2 }
 const PATIENCE = 500
 /** Milliseconds for which tasks wait for ranks before a terminal shows how to use all cores. */
 const ADVICE_TIME = 2000
-/** Seconds after which a pool names the tasks that keep it waiting, although the program may not need them. */
-const LONG_WAIT = 5
 const FINALIZED = 'communication has ended while tasks of the pool ran; await all calls and maps before finalize()'
 
 /** Why this rank can start no other pool now. */
@@ -108,7 +104,7 @@ export async function pool(
     return await endWithCaller()
   }
   const dealer = new Dealer(Object.values(tasks))
-  const dealing: Dealing = { ranks, tasks, dealer, running: new Map(), watch: undefined, hasEnded: false }
+  const dealing: Dealing = { ranks, tasks, dealer, watch: undefined, hasEnded: false }
   const remotes = createRemotes(Object.keys(tasks), dealer, options) as Remotes<Tasks>
   const others = Array.from({ length: ranks.size - 1 }, (_, index) => index + 1)
   for (const rank of [0, ...others.toReversed()]) dealer.add(workerOn(rank, dealing))
@@ -117,7 +113,7 @@ export async function pool(
   if (typeof second === 'function') return await runBody(() => second(remotes), others, dealing)
   // Ranks that are busy with what nobody waits for would not notice the end: zmpirun ends them.
   process.prependListener('beforeExit', () => {
-    if (!dealer.isBusy || dealer.isNeeded) return
+    if (!dealer.isBusy || !dealer.demand.isEmpty) return
     dropReplies(ranks, ANY_SOURCE)
     process.exit()
   })
@@ -126,12 +122,12 @@ export async function pool(
 
 /** Runs the body on rank 0, and ends the pool by sending its outcome to the others. */
 async function runBody(body: () => unknown, others: readonly number[], dealing: Dealing): Promise<unknown> {
-  const { ranks, dealer, running } = dealing
+  const { ranks, dealer } = dealing
   const end = async (outcome: BodyOutcome): Promise<void> => {
     // The others may still run what nobody waits for.
-    dealer.expect(new Link(() => {}))
+    dealer.demand.expect(new Wait('call', 'the body', () => {}))
     clearInterval(dealing.watch)
-    dealing.watch = setWaitLimit(() => warnOfRunning('after its body', running), 1000 * LONG_WAIT).unref()
+    dealing.watch = setWaitLimit(() => warnOfRunning('after its body', dealer), LONG_WAIT).unref()
     // The condition itself sets the flag, because a further call may come before this function goes on.
     await dealer.until(() => (dealing.hasEnded = !dealer.isBusy))
     clearInterval(dealing.watch)
@@ -205,7 +201,7 @@ async function serve(ranks: Communicator, tasks: Tasks): Promise<BodyOutcome | u
 
 /** A rank that serves, as the dealer on rank 0 sees it. */
 function workerOn(rank: number, dealing: Dealing): Worker {
-  const { ranks, tasks, dealer, running } = dealing
+  const { ranks, tasks, dealer } = dealing
   /** Of rank 0, from its first piece on. */
   let serving: Promise<unknown> | undefined
   /** False if the rank had ended before it got its piece. */
@@ -216,7 +212,6 @@ function workerOn(rank: number, dealing: Dealing): Worker {
     for (const options = !isLimited || rank === 0 ? REPLY : { ...REPLY, timeout: PATIENCE }; ;)
       try {
         const reply = await ranks.receive<Reply>(rank, options)
-        if (reply.isLast) running.delete(rank)
         dealer.replied(worker, id, reply)
         if (!reply.isLast || latestId !== id) countBacklog(reply.time, ranks.size)
         if (reply.isLast) return
@@ -225,17 +220,17 @@ function workerOn(rank: number, dealing: Dealing): Worker {
         if (error.code !== 'ERR_TIMEOUT') {
           if (error.code === 'ERR_RANK_FAILED') dropReplies(ranks, rank)
           if (error.code === 'ERR_FREED')
-            dealer.refuse(new MpiError('ERR_FREED', FINALIZED, { operation: 'pool' }), true)
+            dealer.demand.refuse(new MpiError('ERR_FREED', FINALIZED, { operation: 'pool' }), true)
           const [, failed, ended = error.message] =
             /: rank \d+ (?:has failed \((.*)\)|(has .*))/s.exec(error.message) ?? []
           const death = { hasBegun: await hasBegun }
-          running.delete(rank)
           return void dealer.died(worker, failed ?? ended, death)
         }
-        await dealer.until(() => dealer.isNeeded)
+        await dealer.until(() => !dealer.demand.isEmpty)
       }
   }
   const worker: Worker = {
+    rank,
     name: `rank ${rank}`,
     isCaller: rank === 0,
     places: 1,
@@ -250,8 +245,7 @@ function workerOn(rank: number, dealing: Dealing): Worker {
         () => true,
         () => false,
       )
-      running.set(rank, piece.task)
-      if (isLimited) dealing.watch ??= watchForStall(dealing)
+      if (isLimited) dealing.watch ??= watchForStall(dealer)
       if (rank === 0) serving ??= serve(ranks, tasks)
       void receive(id, isLimited)
     },
@@ -267,25 +261,15 @@ function workerOn(rank: number, dealing: Dealing): Worker {
 }
 
 /** Warns once if the program waits while all ranks run tasks that were given up. */
-function watchForStall({ dealer, running }: Dealing): NodeJS.Timeout {
-  let seconds = 0
-  const timer = setInterval(() => {
-    seconds = dealer.isNeeded && dealer.isStalled ? seconds + 1 : 0
-    if (seconds <= LONG_WAIT) return
-    clearInterval(timer)
-    warnOfRunning('for tasks that were given up', running)
-  }, 1000)
-  return timer.unref()
+function watchForStall(dealer: Dealer): NodeJS.Timeout {
+  const isStalled = (): boolean => !dealer.demand.isEmpty && dealer.isStalled
+  return onLongWait(isStalled, () => warnOfRunning('for tasks that were given up', dealer))
 }
 
 /** A task that was given up may never end. Then the pool would wait for ever without a word. */
-function warnOfRunning(when: string, running: Dealing['running']): void {
-  const places = [...new Set(running.values())].map((task) => {
-    const ranks = [...running.keys()].filter((rank) => running.get(rank) === task)
-    return `the task ${task} runs on ${ranksText(ranks.toSorted((a, b) => a - b))}`
-  })
+function warnOfRunning(when: string, { runningText }: Dealer): void {
   process.emitWarning(
-    `pool() has waited ${LONG_WAIT} s ${when}, and goes on waiting: ${places.join(', ')}; next: if a task may never end, take startPool, which ends the tasks that were given up`,
+    `pool() has waited ${LONG_WAIT / 1000} s ${when}, and goes on waiting: ${runningText}; next: if a task may never end, take startPool, which ends the tasks that were given up`,
   )
 }
 

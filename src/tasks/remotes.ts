@@ -7,10 +7,11 @@ import { LONGEST_DELAY, onTimeout } from '../globals.ts'
 import { Link, LinkedList } from '../linked-list.ts'
 import { isOptions, misspeltOption } from '../nearest.ts'
 import type { Dealer } from './dealer.ts'
+import { Wait } from './demand.ts'
 import { refuseNested } from './server.ts'
 import { nameValue } from './thrown.ts'
 import { copyLast, copyOfFew, packItem, sizeOf } from './values.ts'
-import { afterReplies, Work, type Source, type Wait } from './work.ts'
+import { afterReplies, Work, type Source } from './work.ts'
 
 export interface PoolOptions {
   /** How often a call or an item may run again when its rank has died. @default 0, and for calls and maps what their pool has */
@@ -153,7 +154,7 @@ class CallSource implements Source {
       const settled = (): void => {
         forgetTimeout?.()
         forgetSignal?.()
-        dealer.forget(wait)
+        dealer.demand.forget(wait)
       }
       const take = ([result]: readonly unknown[]): void => {
         settled()
@@ -178,8 +179,8 @@ class CallSource implements Source {
         fail(error)
       }
       const abort = (): void => end('ERR_ABORTED', 'was aborted', { cause: signal?.reason })
-      const wait: Wait = new Link(fail)
-      dealer.expect(wait)
+      const wait = new Wait('call', task, fail)
+      dealer.demand.expect(wait)
       if (signal?.aborted === true && !call.isOver) abort()
       if (call.isOver) return
       call.isLimited = signal !== undefined || timeout !== undefined
@@ -268,7 +269,7 @@ class MapItems implements Source {
   readonly #dealer: Dealer
   /** Functions of the program run in the asynchronous context in which the map was called. */
   readonly #context = new AsyncResource('zmpi.map')
-  readonly #wait: Wait = new Link((error) => this.#fail(error))
+  readonly #wait: Wait
   readonly #forgetSignal: (() => void) | undefined
   /** Items that the iterator has given and no work has yet, and their bytes. */
   #taken: unknown[] = []
@@ -303,7 +304,8 @@ class MapItems implements Source {
     this.#total = source.isList ? source.length : Infinity
     this.#dealer = dealer
     this.#window = isBounded ? this.#leastWindow : Infinity
-    dealer.expect(this.#wait)
+    this.#wait = new Wait('map', task, (error) => this.#fail(error))
+    dealer.demand.expect(this.#wait)
     const { signal } = options
     const abort = (): void => {
       const text = `the map of ${task} was aborted after ${this.#done} items`
@@ -415,7 +417,7 @@ class MapItems implements Source {
    * those before.
    */
   async read(): Promise<readonly ItemPart[] | undefined> {
-    this.#dealer.setAway(this.#wait, false)
+    this.#dealer.demand.setAway(this.#wait, false)
     this.#read = this.#returned
     const unread = this.#done - this.#read
     // No results come in while a reader computes, so only the clock shows that such a reader is slow.
@@ -428,7 +430,7 @@ class MapItems implements Source {
     if (this.#parts.length === 0 && this.#failure !== undefined) throw this.#failure.error
     this.#returned = this.#done
     this.#dueTime = performance.now() + READ_TIME * this.#parts.length
-    this.#dealer.setAway(this.#wait, true)
+    this.#dealer.demand.setAway(this.#wait, true)
     return this.#parts.length === 0 ? undefined : this.#parts.splice(0)
   }
 
@@ -444,7 +446,7 @@ class MapItems implements Source {
     this.isOver = true
     this.#forgetSignal?.()
     this.#dealer.drop(this)
-    this.#dealer.forget(this.#wait)
+    this.#dealer.demand.forget(this.#wait)
     // A generator that runs cannot be ended, and it may have ended the map itself. Nobody waits for an error of its `finally`.
     if (this.#given + this.#taken.length < this.#total)
       Promise.resolve()

@@ -15,7 +15,7 @@ import { watchModule } from '../node-internals.ts'
 import { ownFile, version } from '../package.ts'
 import { ranksText } from '../text.ts'
 import type { FileOffer } from '../transport/shared-memory/memory-file.ts'
-import { setWaitLimit } from '../wait-limits.ts'
+import { LONG_WAIT, onLongWait, setWaitLimit } from '../wait-limits.ts'
 import { preloadMessagePack } from '../wire/codec.ts'
 import { CallQueue } from './call-queue.ts'
 import { Dealer } from './dealer.ts'
@@ -282,6 +282,7 @@ class RankPool {
   /** Milliseconds that the first ranks took to start. */
   #startTime = 0
   #isFinishing = false
+  #finished: Promise<void> | undefined
   #closed: Promise<void> | undefined
 
   constructor(file: string, plan: PoolJobs, limits: Limits, isSilent: boolean) {
@@ -434,7 +435,7 @@ class RankPool {
 
   /** The program exits with an open pool. Ranks that do not end by themselves are killed afterwards. */
   endAtExit(): void {
-    const deadline = performance.now() + (this.dealer.isBusy || this.dealer.isNeeded ? GRACE : EXIT_TIME)
+    const deadline = performance.now() + (this.dealer.isBusy || !this.dealer.demand.isEmpty ? GRACE : EXIT_TIME)
     const ranks = [...this.#ranks].filter(({ isEnded }) => !isEnded)
     for (const rank of ranks) rank.end()
     for (const rank of ranks) rank.blockUntilEnded(deadline)
@@ -442,12 +443,31 @@ class RankPool {
 
   async close(isFinishing = false): Promise<void> {
     if (this.#closed === undefined) {
-      this.dealer.refuse(new MpiError('ERR_ABORTED', 'the pool was closed'), !isFinishing)
+      this.dealer.demand.refuse(new MpiError('ERR_ABORTED', 'the pool was closed'), !isFinishing)
       this.#isFinishing = isFinishing
-      if (isFinishing) await this.dealer.until(() => !this.dealer.isNeeded)
+      if (isFinishing) await (this.#finished ??= this.#finish())
     }
     this.#closed ??= this.#end()
     await this.#closed
+  }
+
+  /** Waits for the calls and maps. If none of them makes progress, says once which they are. */
+  async #finish(): Promise<void> {
+    const { dealer } = this
+    // Failures do not count, because a server may go on making calls, which are refused.
+    let { done } = dealer.state
+    const isStalled = (): boolean => {
+      const before = done
+      done = dealer.state.done
+      return done === before
+    }
+    const watch = onLongWait(isStalled, () =>
+      this.say(
+        `close({ finish: true }) has seen no result for ${LONG_WAIT / 1000} s, and goes on waiting for ${dealer.demand.text}: ${dealer.runningText}; next: if that may never end, call close() after some time`,
+      ),
+    )
+    await dealer.until(() => dealer.demand.isEmpty)
+    clearInterval(watch)
   }
 
   async #end(): Promise<void> {

@@ -49,6 +49,7 @@ export interface Death {
 }
 
 export interface Worker {
+  readonly rank: number
   /** For messages: `rank 3`. */
   readonly name: string
   /** It runs in the process that calls the tasks. So it works only if no other worker is left, on what has ended none. */
@@ -195,11 +196,6 @@ export class WorkerState {
     if (this.sent === work) this.sent = undefined
   }
 }
-
-/** Ends a call or a map with an error. */
-export type Fail = (error: unknown) => void
-/** Stands for a call or a map while the program waits for it. */
-export type Wait = Link<Fail>
 
 /** The calls of a task, or a map. */
 export interface Source {

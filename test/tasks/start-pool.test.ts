@@ -380,6 +380,14 @@ describe('a pool that a program starts', function () {
     expect(String(first)).to.match(/^zmpi: startPool has waited 10 s for ranks 0–1 to load \S+never-loads\.mjs/)
   })
 
+  it('says once what it waits for while it finishes, unless results come @more', async () => {
+    const { ended, stdout, stderr } = start('', 'slow-finish.js')
+    expect([await ended, await stdout], await stderr).to.deep.equal([0, 'done\n'])
+    expect(await stderr).to.match(
+      /^zmpi: close\(\{ finish: true \}\) has seen no result for 5 s, and goes on waiting for 1 call of endless: the task endless runs on rank 0; next: .*\n$/,
+    )
+  })
+
   it('is restarted by node --watch when its module changes @more', async () => {
     const module = join(directory, 'answers.mjs')
     const answering = (answer: string) => writeFileSync(module, `export const answer = () => '${answer}'`)

@@ -1,6 +1,6 @@
 import { expect } from 'chai'
 import { mock } from 'node:test'
-import { Countdown, setWaitLimit, within } from '../../src/wait-limits.ts'
+import { Countdown, onLongWait, setWaitLimit, within } from '../../src/wait-limits.ts'
 
 const HOUR = 3_600_000
 
@@ -29,6 +29,7 @@ describe('the limit of a wait', () => {
     mock.method(performance, 'now', () => time)
     mock.method(globalThis, 'setInterval', (tick: () => void, step: number) => {
       interval = { tick, step, due: time + step }
+      return { unref() {} }
     })
     mock.method(globalThis, 'clearInterval', () => (interval = undefined))
   })
@@ -74,6 +75,22 @@ describe('the limit of a wait', () => {
     const never = within(1000, new Promise(() => {}))
     run(1000)
     expect(await never).to.equal(undefined)
+  })
+
+  it('that only tells does so once, after 5 s without progress', () => {
+    let isStalled = true
+    onLongWait(
+      () => isStalled,
+      () => ends++,
+    )
+    run(5000)
+    isStalled = false
+    run(1000)
+    isStalled = true
+    run(5000)
+    expect(ends).to.equal(0)
+    run(60_000)
+    expect(ends).to.equal(1)
   })
 
   it('of a loop counts the time between its looks, but a suspension as a tenth of a second', () => {

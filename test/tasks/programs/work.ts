@@ -17,6 +17,7 @@ export function spin(): never {
   for (;;);
 }
 export const wait = (): Promise<never> => new Promise(() => {})
+export const endless = (): Promise<never> => new Promise(() => void setInterval(() => {}, 1000))
 export const slow = async (n: number): Promise<number> => {
   await new Promise((resolve) => setTimeout(resolve, 2))
   return n

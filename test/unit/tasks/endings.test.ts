@@ -46,19 +46,19 @@ describe('the calls and maps of a pool', () => {
     it('reject whether they run, wait or come later', async () => {
       const worker = new FakeWorker(dealer, 'rank 0')
       const earlier = [task(1), task(2), task.map([3])]
-      dealer.refuse(closed, true)
+      dealer.demand.refuse(closed, true)
       const errors = [...earlier, task(4), task.map([5])].map((result) => result.catch(codeOf))
       expect(await outcomeOf(Promise.all(errors))).to.deep.equal(Array(5).fill('ERR_ABORTED'))
       worker.answer()
-      expect([worker.oldest, dealer.isNeeded]).to.deep.equal([undefined, false])
+      expect([worker.oldest, dealer.demand.isEmpty]).to.deep.equal([undefined, true])
       expect(dealer.state).to.deep.equal({ ready: 1, running: 0, waiting: 0, done: 0, failed: 3 })
     })
 
     it('are finished first if the program asks for that', async () => {
       const worker = new FakeWorker(dealer, 'rank 0')
       const earlier = Promise.all([task(1), task.map([2])])
-      dealer.refuse(closed, false)
-      const finished = dealer.until(() => !dealer.isNeeded).then(() => 'finished')
+      dealer.demand.refuse(closed, false)
+      const finished = dealer.until(() => dealer.demand.isEmpty).then(() => 'finished')
       expect(await outcomeOf(task(3).catch(codeOf))).to.equal('ERR_ABORTED')
       worker.answer()
       expect(await outcomeOf(finished)).to.equal('pending')
@@ -66,14 +66,28 @@ describe('the calls and maps of a pool', () => {
       expect([await outcomeOf(finished), await earlier]).to.deep.equal(['finished', [1, [2]]])
     })
 
+    it('are named with the ranks that run them', async () => {
+      const [first] = [2, 0].map((rank) => new FakeWorker(dealer, `rank ${rank}`))
+      expect(dealer.runningText).to.equal('no task runs')
+      const { other } = tasksOf(dealer)
+      const read = other.completed([1, 2, 3, 4, 5, 6], { chunkSize: 1 }).next()
+      first?.answer()
+      await read
+      void Promise.all([task(1), task(2), task.map([3])])
+      expect([dealer.demand.text, dealer.runningText]).to.deep.equal([
+        '2 calls of task, 1 map of task, 1 loop over other.completed to read further results',
+        'the task other runs on ranks 0, 2',
+      ])
+    })
+
     it('reject for that reason, although the queue is full', async () => {
-      dealer.refuse(closed, false)
+      dealer.demand.refuse(closed, false)
       expect(await tasksOf(dealer, { queueLimit: 0 }).task(1).catch(codeOf)).to.equal('ERR_ABORTED')
     })
 
     it('let it finish when the last of them is given up', async () => {
       const call = task.run([1], { timeout: 100 }).catch(codeOf)
-      const finished = dealer.until(() => !dealer.isNeeded).then(() => 'finished')
+      const finished = dealer.until(() => dealer.demand.isEmpty).then(() => 'finished')
       await pass(100)
       expect([await call, await outcomeOf(finished)]).to.deep.equal(['ERR_TIMEOUT', 'finished'])
     })
@@ -97,7 +111,7 @@ describe('the calls and maps of a pool', () => {
   })
 
   it('end the wait of whoever needs one of them, or needs idle workers', async () => {
-    const isNeeded = dealer.until(() => dealer.isNeeded).then(() => 'needed')
+    const isNeeded = dealer.until(() => !dealer.demand.isEmpty).then(() => 'needed')
     const worker = new FakeWorker(dealer, 'rank 0')
     await setImmediate()
     void task.run([1], { timeout: 100 }).catch(() => {})
@@ -406,7 +420,7 @@ describe('the calls and maps of a pool', () => {
       second.answer()
       expect(await other).to.deep.equal(['a', 'b'])
       for (const worker of workers) expect(worker).to.include({ oldest: undefined, isEnded: false })
-      expect(dealer.isNeeded).to.equal(false)
+      expect(dealer.demand.isEmpty).to.equal(true)
     })
   })
 

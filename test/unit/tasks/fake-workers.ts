@@ -9,6 +9,7 @@ import type { FakeRooms } from './fake-rooms.ts'
 
 /** A worker that answers when the test says so. */
 export class FakeWorker implements Worker {
+  readonly rank: number
   readonly name: string
   isCaller = false
   readonly places: number
@@ -31,6 +32,7 @@ export class FakeWorker implements Worker {
 
   constructor(dealer: Dealer, name: string, places = 1, taker?: number) {
     this.dealer = dealer
+    this.rank = Number(name.split(' ')[1])
     this.name = name
     this.places = places
     this.taker = taker
