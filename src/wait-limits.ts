@@ -40,6 +40,8 @@ export async function within<T>(milliseconds: number, event: Promise<T>): Promis
 
 /** Milliseconds without progress after which zmpi says what it waits for. It goes on waiting. */
 export const LONG_WAIT = 5000
+/** The same for the start of ranks. */
+export const SLOW_START = 10_000
 const SECOND = 1000
 
 /** Asks every second whether something is stalled, and calls `tell` once if that has lasted `LONG_WAIT`. It keeps no process alive. */

@@ -16,7 +16,7 @@ export function deadlockLines(states: States, ended: readonly number[]): string[
   return [
     `deadlock: ${headline(states, ended)}`,
     ...likelyCauses(states, ended).map(causeLine),
-    ...shortened(waitLines(states), MOST_LINES),
+    ...waitLines(states),
     ...(cycle.length > 1 ? [`who waits for whom: ${cycleText(cycle)}`] : []),
     ...unreceivedLines(states),
   ]
@@ -47,13 +47,14 @@ function headline({ size }: States, ended: readonly number[]): string {
   return `${gone}${all} for messages, and none is on its way`
 }
 
-function waitLines(states: States): string[] {
+export function waitLines(states: States): readonly string[] {
   const waits = [...states].map(([rank, state]) => ({ rank, host: '', seconds: state.seconds, ...stateText(state) }))
-  return merge(waits).map((row) => {
+  const lines = merge(waits).map((row) => {
     const text = row.ranks.length === 1 ? wordsFor(row) : wordsFor(row).replace(/^(wait|end)s/, '$1')
     const site = row.site === undefined ? '' : ` at ${row.site}`
     return `${ranksText(row.ranks)} ${text}${site}, for ${(row.seconds ?? 0).toFixed(1)} s`
   })
+  return shortened(lines, MOST_LINES)
 }
 
 function cycleText(cycle: readonly number[]): string {

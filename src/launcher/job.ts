@@ -201,6 +201,11 @@ export class Job {
       .then((lines) => this.#say(['the ranks:', ...lines.map((line) => `  ${line}`)].join('\n')))
   }
 
+  /** See `Observer.standstill`. */
+  standstill(seconds: number): Promise<readonly string[] | undefined> {
+    return this.#failure.observer.standstill(seconds)
+  }
+
   /** Ends the job after a signal to the launcher. Returns false if SIGKILL has been sent already: then the launcher may leave. */
   interrupt(signal: EndingSignal): boolean {
     this.#runs.stop()

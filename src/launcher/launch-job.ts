@@ -35,7 +35,11 @@ import { isStdinInheritable, isStdinReadable, receivesStdin } from './stdin.ts'
 /** Of a job that serves the program which has started it: the job does not keep the program alive. */
 export interface Servers extends Required<Pick<JobRequest, 'onRequest' | 'onLost'>>, Pick<JobRequest, 'replaced'> {
   /** @param directory the job's own, on this host */
-  readonly onJob?: (job: Pick<Job, 'kill'>, directory: string, output: Pick<Output, 'untilShown'>) => void
+  readonly onJob?: (
+    job: Pick<Job, 'kill' | 'standstill'>,
+    directory: string,
+    output: Pick<Output, 'untilShown' | 'notice'>,
+  ) => void
 }
 
 export interface LaunchRequest extends Pick<

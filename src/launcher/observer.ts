@@ -13,6 +13,7 @@ import {
   deadlockLines,
   standstillLines,
   stateText,
+  waitLines,
   type RankActivity,
   type States,
 } from './diagnosis.ts'
@@ -96,11 +97,15 @@ export class Observer {
     const size = this.#live().length
     const states = await this.#surveys.ask(this.#talkative(), false, COMPUTING)
     const table = activityTable(this.#options.records.map((record) => activityOf(record, states.get(record.rank))))
-    const isStill =
-      states.size === size &&
-      [...states.values()].every(({ phase, seconds }) => phase === 'waiting' && seconds >= STILL)
-    if (isStill && !isNetwork) return [...table, ...standstillLines(states)]
+    if (states.size === size && haveWaited(states, STILL) && !isNetwork) return [...table, ...standstillLines(states)]
     return advises ? [...table, ...stackLines(this.#options.records.filter(({ rank }) => !states.has(rank)))] : table
+  }
+
+  /** If all ranks have waited in operations for so many seconds: where they wait, and what does not fit together. */
+  async standstill(seconds: number): Promise<readonly string[] | undefined> {
+    const states = await this.#surveys.ask(this.#talkative(), false, COMPUTING)
+    const isStill = !this.#isStopped && states.size === this.#live().length && haveWaited(states, seconds)
+    return isStill ? [...waitLines(states), ...standstillLines(states)] : undefined
   }
 
   /** Ranks that may still send. */
@@ -149,6 +154,10 @@ export class Observer {
     this.stop()
     onLoss(losses)
   }
+}
+
+function haveWaited(states: States, least: number): boolean {
+  return [...states.values()].every(({ phase, seconds }) => phase === 'waiting' && seconds >= least)
 }
 
 function activityOf(record: RankRecord, state: RankState | undefined): RankActivity {

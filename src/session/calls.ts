@@ -83,6 +83,19 @@ export class SessionCalls {
   #isStuck = false
   #failure: { readonly error: unknown } | undefined
 
+  /** The call that runs, while the program waits for it. */
+  get running(): Pick<SessionCall, 'place'> | undefined {
+    return this.#isStuck || this.#failure !== undefined ? undefined : this.#current
+  }
+
+  /** Ranks that have not asked for their first call. Undefined if none has: only the ranks know how many they are. */
+  get absent(): readonly number[] | undefined {
+    if (this.#size === Infinity) return undefined
+    return Array.from({ length: this.#size }, (_, rank) => rank).filter(
+      (rank) => this.#ranks.get(rank)?.next === undefined,
+    )
+  }
+
   /** @param stack the lines of the program that make the call */
   run(work: unknown, values: readonly unknown[], stack: string): Promise<unknown[]> {
     if (this.#failure !== undefined) throw errorAt(stack, this.#failure.error)

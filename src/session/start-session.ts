@@ -5,8 +5,11 @@
 import { fileURLToPath } from 'node:url'
 import { MpiError } from '../errors.ts'
 import type { LaunchSettings } from '../launcher/index.ts'
+import type { Job } from '../launcher/job.ts'
 import type { Output } from '../launcher/output.ts'
 import { ownFile } from '../package.ts'
+import { ranksText } from '../text.ts'
+import { LONG_WAIT, setWaitLimit, SLOW_START } from '../wait-limits.ts'
 import { preloadMessagePack } from '../wire/codec.ts'
 import { SessionCalls, type RankRequest } from './calls.ts'
 
@@ -50,7 +53,9 @@ export async function startSession(settings: SessionSettings = {}): Promise<Sess
   const calls = new SessionCalls()
   const closing = new AbortController()
   const own = { program: fileURLToPath(ownFile(import.meta.url, '../session/rank.js')), arguments: [] }
-  let output: Pick<Output, 'untilShown'> | undefined
+  let output: Pick<Output, 'untilShown' | 'notice'> | undefined
+  let watch: NodeJS.Timeout | undefined
+  const say = (text: string): void => output?.notice(`zmpi: ${text}`)
   /** Lines travel apart from results. A call waits for them, else they would appear in the next cell, or be lost by `process.exit`. */
   let shown: Promise<void> | undefined
   const onRequest = (rank: number, content: unknown, answer: (content: unknown) => void): boolean => {
@@ -61,7 +66,14 @@ export async function startSession(settings: SessionSettings = {}): Promise<Sess
   }
   const over = launchServers(
     { output: 'inherit', ...given, environment, ...own, signal: closing.signal },
-    { onJob: (_job, _directory, ofJob) => (output = ofJob), onRequest, onLost() {} },
+    {
+      onJob: (job, _directory, ofJob) => {
+        output = ofJob
+        watch = watchForStandstill(calls, job, say)
+      },
+      onRequest,
+      onLost() {},
+    },
   ).then(
     ({ error }) => calls.ended(error ?? new MpiError('ERR_RANK_EXITED', 'the ranks of the session have ended')),
     (error: unknown) => calls.fail(error),
@@ -74,7 +86,7 @@ export async function startSession(settings: SessionSettings = {}): Promise<Sess
   }
   /** Keeps the program alive while a call waits. */
   const alive = setInterval(() => {}, 2 ** 30)
-  void over.then(() => clearInterval(alive))
+  void over.then(() => [alive, watch].forEach(clearInterval))
   let waiting = 0
   const run = async (work: unknown, ...values: readonly unknown[]): Promise<never> => {
     const caller: { readonly stack?: unknown } = {}
@@ -88,6 +100,36 @@ export async function startSession(settings: SessionSettings = {}): Promise<Sess
       if (--waiting === 0) alive.unref()
     }
   }
-  const { length: size }: readonly unknown[] = await run(() => {})
+  const slow = setWaitLimit(() => {
+    const who = calls.absent === undefined ? 'its ranks' : ranksText(calls.absent)
+    say(`startSession has waited ${SLOW_START / 1000} s for ${who} to start, and goes on waiting`)
+  }, SLOW_START)
+  const { length: size }: readonly unknown[] = await run(() => {}).finally(() => clearTimeout(slow))
   return { size, run, close, [Symbol.asyncDispose]: close }
+}
+
+/** Milliseconds between two looks at the call that runs. */
+const LOOK = 2000
+
+/**
+ * Says once for each call where its ranks wait, if all of them have waited for long. The launcher finds no deadlock while a rank has a
+ * timer or a connection, as it may keep in `state`. And a notebook has no key by which to ask what the ranks are doing.
+ */
+function watchForStandstill(
+  calls: SessionCalls,
+  job: Pick<Job, 'standstill'>,
+  say: (text: string) => void,
+): NodeJS.Timeout {
+  const [seen, told] = [new WeakSet<object>(), new WeakSet<object>()]
+  const look = async (): Promise<void> => {
+    const call = calls.running
+    if (call === undefined || told.has(call)) return
+    if (!seen.has(call)) return void seen.add(call)
+    const lines = await job.standstill(LONG_WAIT / 1000)
+    if (lines === undefined || calls.running !== call) return
+    told.add(call)
+    const next = 'next: unless a timer or a connection of a rank will end this wait, close() the session'
+    say([`${call.place} goes on waiting, although all its ranks wait for each other`, ...lines, next].join('\n  '))
+  }
+  return setInterval(() => void look(), LOOK).unref()
 }

@@ -15,7 +15,7 @@ import { watchModule } from '../node-internals.ts'
 import { ownFile, version } from '../package.ts'
 import { ranksText } from '../text.ts'
 import type { FileOffer } from '../transport/shared-memory/memory-file.ts'
-import { LONG_WAIT, onLongWait, setWaitLimit } from '../wait-limits.ts'
+import { LONG_WAIT, onLongWait, setWaitLimit, SLOW_START } from '../wait-limits.ts'
 import { preloadMessagePack } from '../wire/codec.ts'
 import { CallQueue } from './call-queue.ts'
 import { Dealer } from './dealer.ts'
@@ -54,8 +54,6 @@ export interface StartedPool<M> extends AsyncDisposable {
 const [SHORTEST, LONGEST] = [100, 25_000]
 /** A rank is given up that has not loaded the module after so many milliseconds, and so many times the time of the first one. */
 const [LOADING, PATIENCE] = [25_000, 4]
-/** Milliseconds after which the pool says that its first ranks are not ready. */
-const SLOW_START = 10_000
 /** Milliseconds for which a program that exits waits for idle ranks, which may write coverage or profiles. */
 const EXIT_TIME = 5000
 /** Service managers signal all processes of a service, unless they are told otherwise. */

@@ -291,6 +291,39 @@ describe('a session', function () {
     expect(String(first)).to.match(/^zmpi: the function of run\(\) at \S+:4 awaits a promise on rank 1, but nothing/)
   })
 
+  for (const hosts of [{}, { launcher: 'local', hosts: 'a,b' }])
+    it(`says once where its ranks wait for each other although they have timers: ${hosts.hosts ?? 'here'} @more`, async () => {
+      const program = `const { startSession } = await import('zmpi/session')
+        const ranks = await startSession({ ranks: 2, oversubscribe: true, ...${JSON.stringify(hosts)} })
+        await ranks.run(async ({ world }) => {
+          if (world.rank === 0) return void setTimeout(() => world.send('late', 1), 13_000)
+          await world.receive(0)
+        })
+        await ranks.run(({ world }) => new Promise((done) => setTimeout(done, 9000 * world.rank)).then(() => world.barrier()))
+        console.log('done')`
+      const child = spawn(process.execPath, ['--input-type=module', '--eval', program], { cwd: ROOT, timeout: 50_000 })
+      const [stdout, stderr] = await Promise.all([text(child.stdout), text(child.stderr)])
+      expect(stderr.replaceAll(/\S+(?=:\d)|, for .*|(?<=next:).*/g, '').split('\n')).to.deep.equal([
+        'zmpi: run() at :3 goes on waiting, although all its ranks wait for each other',
+        '  rank 0 waits in the end of run() at :3',
+        '  rank 1 waits in receive(source 0, tag any) at :5',
+        '  next:',
+        '',
+      ])
+      expect(stdout).to.equal('done\n')
+    })
+
+  it('says for which ranks it waits if its start takes long @more', async () => {
+    const preload = `if (process.env.ZMPI_RANK === '1') await new Promise(() => setInterval(() => {}, 1000))`
+    const environment = { NODE_OPTIONS: `--import=data:text/javascript,${encodeURIComponent(preload)}` }
+    const program = `const { startSession } = await import('zmpi/session')
+      await startSession(${JSON.stringify({ ranks: 2, oversubscribe: true, environment })})`
+    const child = spawn(process.execPath, ['--input-type=module', '--eval', program], { cwd: ROOT, timeout: 30_000 })
+    const [first] = (await Promise.race([once(child.stderr, 'data'), once(child, 'close')])) as unknown[]
+    child.kill()
+    expect(String(first)).to.equal('zmpi: startSession has waited 10 s for rank 1 to start, and goes on waiting\n')
+  })
+
   it('shows the lines of a call on other hosts before that call ends @more', async () => {
     const program = `const { startSession } = await import('zmpi/session')
       const ranks = await startSession({ ranks: 2, launcher: 'local', hosts: 'a,b', label: false })

@@ -2,6 +2,7 @@ import { expect } from 'chai'
 import type { States } from '../../../../src/launcher/diagnosis.ts'
 import { RankRecord, type Loss } from '../../../../src/launcher/ending.ts'
 import { Observer } from '../../../../src/launcher/observer.ts'
+import type { RankState } from '../../../../src/protocol/control.ts'
 import { receiveFrom, state, states } from './states.ts'
 
 const host = { name: 'here', user: undefined, slots: 2, cores: [], isLocal: true }
@@ -120,6 +121,15 @@ describe('Observer', () => {
     expect(found).to.equal(undefined)
     expect(nudged[0]).to.deep.equal([0, [1]])
     expect(lost.map(({ source, destination, messages }) => [source, destination, messages])).to.deep.equal([[0, 1, 2]])
+  })
+
+  it('names the waits of ranks that are not blocked, if all have lasted long enough', async () => {
+    const long = waits({ blocked: false, seconds: 5 })
+    const linesWith = (...other: RankState[]) => observe(states(long, ...other)).standstill(5)
+    expect(await linesWith(long)).to.deep.equal(['ranks 0–1 wait in receive(source 0, tag any) at a.ts:1, for 5.0 s'])
+    expect(await linesWith({ ...long, seconds: 4 }), 'after progress').to.equal(undefined)
+    expect(await linesWith({ ...long, phase: 'elsewhere' }), 'in other work').to.equal(undefined)
+    expect(await linesWith(), 'while a rank computes').to.equal(undefined)
   })
 
   it('is silent once it is stopped', async () => {
