@@ -23,6 +23,7 @@ import {
 } from '../protocol/control.ts'
 import { isInspected } from '../node-internals.ts'
 import { isLoopAlive } from '../transport/native.ts'
+import { LONG_WAIT } from '../wait-limits.ts'
 
 /** Milliseconds between two looks: soon after something has happened, longer when nothing does. */
 const SOON = 100
@@ -48,6 +49,8 @@ interface DetectorOptions {
   /** Lets the process live or end with nothing but its own work. */
   readonly pause: (isPaused: boolean) => void
   readonly unreceived: () => Unreceived[]
+  /** Is called once when operations without a limit have made no progress for `LONG_WAIT`. */
+  readonly onLongWait: () => void
 }
 
 export class BlockedDetector {
@@ -61,6 +64,7 @@ export class BlockedDetector {
   #standstill = STANDSTILL
   #hasClaimed = false
   #isProbing = false
+  #hasWaitedLong = false
 
   constructor(options: DetectorOptions) {
     this.#options = options
@@ -139,10 +143,20 @@ export class BlockedDetector {
       this.#standstill = STANDSTILL
       if (this.#hasClaimed) say({ type: 'running' })
       this.#hasClaimed = false
+      this.#hasWaitedLong = false
     } else if (!this.#hasClaimed && performance.now() - this.#since >= this.#standstill - 1 && this.#seemsBlocked()) {
       this.#hasClaimed = true
       say({ type: 'blocked' })
     } else this.#pace = Math.min(2 * this.#pace, LATER)
+    if (
+      !this.#hasWaitedLong &&
+      performance.now() - this.#since >= LONG_WAIT &&
+      endpoint.isBusy &&
+      !endpoint.isLimited
+    ) {
+      this.#hasWaitedLong = true
+      this.#options.onLongWait()
+    }
     this.#timer = this.#arm()
   }
 

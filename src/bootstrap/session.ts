@@ -10,11 +10,11 @@ import { describeWaiting, missedWithin, CHANGES, FINALIZED, type CallSite } from
 import { PostedReceive } from '../p2p/receive.ts'
 import type { Limits } from '../p2p/waits.ts'
 import type { AgentMessage, ControlClient, Entry, FinalAccount, RankMessage, Unreceived } from '../protocol/control.ts'
-import { TIME_TO_FAIL } from '../protocol/control.ts'
+import { TIME_TO_FAIL, type OperationState } from '../protocol/control.ts'
 import type { SavingOrder } from '../protocol/saving.ts'
 import type { Receiver, Transport } from '../transport/transport.ts'
 import { ANY_SOURCE, ANY_TAG } from '../wire/types.ts'
-import { BlockedDetector, finalAccountOf, unreceived } from './blocked-detector.ts'
+import { BlockedDetector, finalAccountOf, snapshot, unreceived } from './blocked-detector.ts'
 import { EXIT_ORPHANED, type Membership } from './membership.ts'
 import { AddressBook, PendingDepartures } from './peers.ts'
 
@@ -35,6 +35,8 @@ export interface ProgramFacts {
   readonly names: Map<number, string>
   /** Another program may wake this process at any time, so it is never part of a deadlock. */
   isServing: boolean
+  /** Gets the operations that wait, if they have no limit and have made no progress for some seconds. */
+  onLongWait?: (operations: readonly OperationState[]) => void
   /** Called when communication ends, while `say` still reaches the launcher. */
   atLast: () => void
   onOrder: (order: SavingOrder) => void
@@ -344,6 +346,7 @@ export class RankSession {
         setImmediate(() => this.#hold())
       },
       unreceived: () => unreceived(endpoint, (context) => this.#nameOf(context)),
+      onLongWait: () => this.#options.facts.onLongWait?.(snapshot(endpoint, false).operations),
     })
   }
 

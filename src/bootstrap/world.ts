@@ -60,9 +60,10 @@ export class DeferredSession implements Process {
     this.#facts.atLast = write
   }
 
-  /** From now on, this process works for a program outside of the job. */
-  serve(): void {
+  /** From now on, this process works for a program outside of the job. See `ProgramFacts`. */
+  serve(onLongWait: Required<ProgramFacts>['onLongWait']): void {
     this.#facts.isServing = true
+    this.#facts.onLongWait = onLongWait
   }
 
   get isServing(): boolean {

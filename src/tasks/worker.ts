@@ -7,9 +7,11 @@ import { session } from '../bootstrap/world.ts'
 import { readOr, tryWrite } from '../errors.ts'
 import { nextTurn } from '../globals.ts'
 import { allowFailure, MpiError, version, world } from '../index.ts'
+import type { OperationState } from '../protocol/control.ts'
 import { LARGE, type Enclosure } from '../protocol/enclosure.ts'
 import { loadNative } from '../transport/native.ts'
 import { closeFile, createFile } from '../transport/shared-memory/memory-file.ts'
+import { LONG_WAIT } from '../wait-limits.ts'
 import { preloadMessagePack } from '../wire/codec.ts'
 import { keepPlace, returnPermits, takeCall, type TakenCall } from './call-queue.ts'
 import { Flag, Topic, PoolConnection, socketPath, writeTo } from './pool-connection.ts'
@@ -217,6 +219,29 @@ function run(
   return perform(tasks, { task: names[task] ?? '', isCall, items, longestRest }, clientAt(id, isQueued))
 }
 
+/** The lines of the module for whose waits this rank has warned. */
+const warnedSites = new Set<string | undefined>()
+
+/**
+ * No deadlock is reported in a started pool, because a further call may end any wait. So a rank names its long waits for a collective or
+ * for the lock of another rank. It leaves out waits for messages and items, which may last for days on purpose.
+ */
+function warnOfWaits(operations: readonly OperationState[]): void {
+  for (const { kind, text, site } of operations) {
+    if ((kind !== 'collective' && text !== 'acquire() of a lock') || warnedSites.has(site)) continue
+    warnedSites.add(site)
+    const where = site === undefined ? text : `${text} at ${site}`
+    const next =
+      kind === 'collective'
+        ? 'a task runs on one rank, so use the communicator self, or run the function on all ranks by zmpi/session'
+        : 'let all tasks take their locks in the same order, or give this wait a timeout'
+    tryWrite(
+      process.stderr,
+      `zmpi: rank ${rank} has waited ${LONG_WAIT / 1000} s in ${where}, and goes on waiting; next: ${next}\n`,
+    )
+  }
+}
+
 async function load(): Promise<Tasks> {
   // Modules in TypeScript, and modules that cannot find zmpi, are loaded like those of a program. But the pool's program may have a
   // loader for TypeScript itself, which this process has then, too.
@@ -283,7 +308,7 @@ const tasks = await load()
     return new Promise<never>(() => {})
   })
 const names = Object.keys(tasks)
-session.serve()
+session.serve(warnOfWaits)
 connection.send(Topic.loaded, 0, 0, {
   tasks: names,
   file,

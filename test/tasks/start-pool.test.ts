@@ -3,6 +3,7 @@ import { once } from 'node:events'
 import { cpSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { createInterface } from 'node:readline'
 import { text } from 'node:stream/consumers'
 import { setTimeout as pause } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
@@ -387,6 +388,19 @@ describe('a pool that a program starts', function () {
       /^zmpi: close\(\{ finish: true \}\) has seen no result for 5 s, and goes on waiting for 1 call of endless: the task endless runs on rank 0; next: .*\n$/,
     )
   })
+
+  for (const where of ['here', 'hosts'])
+    it(`names long waits of tasks for a lock or a collective, but no others: ${where} @more`, async () => {
+      const env = { ...process.env, TMPDIR: directory, XDG_RUNTIME_DIR: undefined }
+      const child = spawn(process.execPath, [program('stuck.js'), where], { env, timeout: 60_000 })
+      const waits: unknown[] = []
+      for await (const line of createInterface(child.stderr)) {
+        const wait =
+          /^zmpi: rank \d has waited 5 s in (.*) at stuck-tasks\.[jt]s:\d+, and goes on waiting; next: /.exec(line)
+        if (waits.push(wait?.[1] ?? line) === 2) child.stdin.end()
+      }
+      expect(waits).to.have.members(['acquire() of a lock', 'barrier()'])
+    })
 
   it('is restarted by node --watch when its module changes @more', async () => {
     const module = join(directory, 'answers.mjs')
