@@ -101,11 +101,13 @@ export class Observer {
     return advises ? [...table, ...stackLines(this.#options.records.filter(({ rank }) => !states.has(rank)))] : table
   }
 
-  /** If all ranks have waited in operations for so many seconds: where they wait, and what does not fit together. */
+  /** If all ranks have waited in operations for so many seconds, and no packet is on its way: where they wait, and what does not fit together. */
   async standstill(seconds: number): Promise<readonly string[] | undefined> {
     const states = await this.#surveys.ask(this.#talkative(), false, COMPUTING)
     const isStill = !this.#isStopped && states.size === this.#live().length && haveWaited(states, seconds)
-    return isStill ? [...waitLines(states), ...standstillLines(states)] : undefined
+    return isStill && missingPackets(states).length === 0
+      ? [...waitLines(states), ...standstillLines(states)]
+      : undefined
   }
 
   /** Ranks that may still send. */

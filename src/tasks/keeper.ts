@@ -5,6 +5,7 @@
  */
 import type { Elements, StateRequest } from '../protocol/control.ts'
 import type { Enclosure } from '../protocol/enclosure.ts'
+import { LONG_WAIT } from '../wait-limits.ts'
 import type { TypedArray } from '../wire/types.ts'
 import type { Item } from './values.ts'
 
@@ -147,11 +148,11 @@ export class Keeper {
   /** Each state, and the ranks that may still use it. */
   readonly #kept = new Map<string, { readonly state: Kept; readonly users: Set<number> }>()
   #endings = NO_ENDINGS
-  /** Warns in 5 s, unless the timer is cleared before. */
+  /** Warns after `LONG_WAIT`, unless the timer is cleared before. */
   readonly warnLater: (text: string) => NodeJS.Timeout
 
   constructor(warn: (text: string) => unknown = () => {}) {
-    this.warnLater = (text) => setTimeout(warn, 5000, text).unref()
+    this.warnLater = (text) => setTimeout(warn, LONG_WAIT, text).unref()
   }
 
   get endings(): Endings {

@@ -129,6 +129,7 @@ describe('Observer', () => {
     expect(await linesWith(long)).to.deep.equal(['ranks 0–1 wait in receive(source 0, tag any) at a.ts:1, for 5.0 s'])
     expect(await linesWith({ ...long, seconds: 4 }), 'after progress').to.equal(undefined)
     expect(await linesWith({ ...long, phase: 'elsewhere' }), 'in other work').to.equal(undefined)
+    expect(await linesWith({ ...long, packets: [[0, 1, 0]] }), 'with a late packet').to.equal(undefined)
     expect(await linesWith(), 'while a rank computes').to.equal(undefined)
   })
 
