@@ -143,20 +143,13 @@ export class BlockedDetector {
       this.#standstill = STANDSTILL
       if (this.#hasClaimed) say({ type: 'running' })
       this.#hasClaimed = false
-      this.#hasWaitedLong = false
     } else if (!this.#hasClaimed && performance.now() - this.#since >= this.#standstill - 1 && this.#seemsBlocked()) {
       this.#hasClaimed = true
       say({ type: 'blocked' })
     } else this.#pace = Math.min(2 * this.#pace, LATER)
-    if (
-      !this.#hasWaitedLong &&
-      performance.now() - this.#since >= LONG_WAIT &&
-      endpoint.isBusy &&
-      !endpoint.isLimited
-    ) {
-      this.#hasWaitedLong = true
-      this.#options.onLongWait()
-    }
+    const isLong = performance.now() - this.#since >= LONG_WAIT && endpoint.isBusy && !endpoint.isLimited
+    if (isLong && !this.#hasWaitedLong) this.#options.onLongWait()
+    this.#hasWaitedLong = isLong
     this.#timer = this.#arm()
   }
 

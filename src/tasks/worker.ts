@@ -219,7 +219,7 @@ function run(
   return perform(tasks, { task: names[task] ?? '', isCall, items, longestRest }, clientAt(id, isQueued))
 }
 
-/** The lines of the module for whose waits this rank has warned. */
+/** This rank has warned of waits at these lines. */
 const warnedSites = new Set<string | undefined>()
 
 /**
