@@ -296,21 +296,31 @@ describe('a session', function () {
       const program = `const { startSession } = await import('zmpi/session')
         const ranks = await startSession({ ranks: 2, oversubscribe: true, ...${JSON.stringify(hosts)} })
         await ranks.run(async ({ world }) => {
-          if (world.rank === 0) return void setTimeout(() => world.send('late', 1), 13_000)
-          await world.receive(0)
+          if (world.rank === 1) return await world.receive(0)
+          const timer = setInterval(() => {}, 1000)
+          process.once('SIGUSR2', () => setTimeout(() => world.send('late', 1).then(() => clearInterval(timer)), 5000))
+          console.log(process.pid)
         })
         await ranks.run(({ world }) => new Promise((done) => setTimeout(done, 9000 * world.rank)).then(() => world.barrier()))
         console.log('done')`
       const child = spawn(process.execPath, ['--input-type=module', '--eval', program], { cwd: ROOT, timeout: 50_000 })
-      const [stdout, stderr] = await Promise.all([text(child.stdout), text(child.stderr)])
+      let [stdout, stderr] = ['', '']
+      child.stdout.on('data', (data: Buffer) => (stdout += data.toString()))
+      child.stderr.on('data', (data: Buffer) => (stderr += data.toString()))
+      const closed = once(child, 'close')
+      await Promise.race([Promise.all([once(child.stdout, 'data'), once(child.stderr, 'data')]), closed])
+      expect(stdout, stderr).to.match(/^\[0\] \d+\n$/)
+      // Rank 0 ends the wait 5 s after the notice. A second notice would come in that time.
+      process.kill(Number(stdout.slice('[0] '.length)), 'SIGUSR2')
+      await closed
       expect(stderr.replaceAll(/\S+(?=:\d)|, for .*|(?<=next:).*/g, '').split('\n')).to.deep.equal([
         'zmpi: run() at :3 goes on waiting, although all its ranks wait for each other',
         '  rank 0 waits in the end of run() at :3',
-        '  rank 1 waits in receive(source 0, tag any) at :5',
+        '  rank 1 waits in receive(source 0, tag any) at :4',
         '  next:',
         '',
       ])
-      expect(stdout).to.equal('done\n')
+      expect(stdout).to.match(/\ndone\n$/)
     })
 
   it('says for which ranks it waits if its start takes long @more', async () => {
