@@ -101,6 +101,11 @@ export class RankSession {
     return this.#entry?.network?.hosts
   }
 
+  /** The job's value of `ZMPI_ALGORITHM`, if that replaces this rank's own. It is known after the first operation, too. */
+  get algorithms(): string | undefined {
+    return this.#entry?.algorithms
+  }
+
   endpoint(): Endpoint {
     this.#exit.touch()
     const endpoint = (this.#finished === undefined ? this.#endpoint : undefined) ?? this.#open()

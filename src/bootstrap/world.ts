@@ -25,8 +25,9 @@ import type { ProgramFacts, RankSession } from './session.ts'
 /** This process, as its communicators know it. The first operation creates the session. */
 export class DeferredSession implements Process {
   readonly rank: number
-  readonly algorithms: Algorithms | undefined
   readonly contexts: ContextIds
+  readonly #ownAlgorithms: Algorithms | undefined
+  #jobAlgorithms: Algorithms | undefined = undefined
   readonly #make: (facts: ProgramFacts) => RankSession
   readonly #facts: ProgramFacts = { names: new Map(), isServing: false, atLast: () => {}, onOrder: () => {} }
   #session: RankSession | undefined = undefined
@@ -34,7 +35,7 @@ export class DeferredSession implements Process {
   /** `make` is called once, and must have the session when it returns. */
   constructor(rank: number, size: number, algorithms: Algorithms | undefined, make: (_: ProgramFacts) => RankSession) {
     this.rank = rank
-    this.algorithms = algorithms
+    this.#ownAlgorithms = algorithms
     this.contexts = new ContextIds(rank, size)
     this.#make = make
   }
@@ -45,6 +46,11 @@ export class DeferredSession implements Process {
 
   get hosts(): readonly number[] | undefined {
     return this.#session?.hosts
+  }
+
+  get algorithms(): Algorithms | undefined {
+    const text = this.#session?.algorithms
+    return text === undefined ? this.#ownAlgorithms : (this.#jobAlgorithms ??= parseAlgorithms(text))
   }
 
   name(context: number, name: string): void {

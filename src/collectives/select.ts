@@ -129,17 +129,24 @@ export function parseAlgorithms(text: string): Algorithms {
   return chosen
 }
 
-/** A warning if the ranks have different values of `ZMPI_ALGORITHM`. Index: rank. */
-export function warningOfAlgorithms(texts: readonly (string | undefined)[]): string | undefined {
+/**
+ * Ranks that follow different algorithms get wrong results. So if their values of `ZMPI_ALGORITHM` differ, all get the first one that is
+ * set. Returns that value and a warning, or undefined if the ranks agree. Index of `texts`: rank.
+ */
+export function unifyAlgorithms(
+  texts: readonly (string | undefined)[],
+): { readonly text: string; readonly warning: string } | undefined {
   const ranks = new Map<string, number[]>()
   for (const [rank, text] of texts.entries()) {
     const value = text ? JSON.stringify(text) : 'not set'
     if (!ranks.has(value)) ranks.set(value, [])
     ranks.get(value)?.push(rank)
   }
-  if (ranks.size < 2) return undefined
+  const text = texts.find(Boolean)
+  if (text === undefined || ranks.size < 2) return undefined
   const values = [...ranks].map(([value, having]) => `${value} on ${ranksText(having)}`).join(', but ')
-  return `ZMPI_ALGORITHM is ${values}. Collectives may hang or give wrong results: give all ranks the same value`
+  const warning = `ZMPI_ALGORITHM is ${values}. All ranks use ${JSON.stringify(text)}; next: give them the same value`
+  return { text, warning }
 }
 
 /** The legal name that is meant, or what has replaced it. */

@@ -120,6 +120,7 @@ export interface Process {
   readonly contexts: ContextIds
   /** A number for the host of each process, where that is known. Asked after `endpoint`. */
   readonly hosts?: readonly number[] | undefined
+  /** The algorithms that the user forces. Asked after `endpoint`, too. */
   readonly algorithms: Algorithms | undefined
   /** Tells what the context of a communicator is called, for reports. */
   name(context: number, name: string): void

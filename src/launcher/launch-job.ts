@@ -133,7 +133,7 @@ async function runJob(request: LaunchRequest, runs: JobRuns, listen: Listen): Pr
       warnOfOthers(plan.placements, slurmJob, directory, warn)
     // A rank that starts this job may record its own calls.
     const own = { ...environment, ZMPI_RECORD: undefined }
-    const startOf = rankStarter(plan.programs, options.applications, own, options.gpusPerRank)
+    const startOf = rankStarter(plan.programs, applicationsOf(request), own, options.gpusPerRank)
     const ranks = plan.placements.map((place): RankStart => {
       const inheritsInput = place.rank === inheritor
       return { ...startOf(place), hasInput: !inheritsInput && receivesStdin(options.stdin, place.rank), inheritsInput }
@@ -170,6 +170,11 @@ async function runJob(request: LaunchRequest, runs: JobRuns, listen: Listen): Pr
     if (typeof segment !== 'string') segment.close()
     reaper.close()
   }
+}
+
+/** The applications of the options, with the variables of the plan. */
+function applicationsOf({ options, plan }: Pick<LaunchRequest, 'options' | 'plan'>): LaunchOptions['applications'] {
+  return options.applications.map((one) => ({ ...one, environment: { ...one.environment, ...plan.variables } }))
 }
 
 /** Warns if several zmpiruns of one job of Slurm have filled the same host. Each leaves its counts in its own directory. */
@@ -239,7 +244,7 @@ async function prepareFleet(
   const { createStarter } = await import('./remote/starters.ts')
   const { digestOf, forwardedEnvironment } = await import('../protocol/agents.ts')
   const forwarded = forwardedEnvironment(environment)
-  const applications = options.applications.map((application, index) => ({
+  const applications = applicationsOf({ options, plan }).map((application, index) => ({
     ...application,
     program: plan.programs[index]?.path ?? application.program,
     environment: { ...forwarded, ...application.environment },

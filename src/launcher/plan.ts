@@ -3,7 +3,7 @@
  * so everything that would keep the job from starting is found here.
  */
 import { bufferBytes, spinMicroseconds } from '../protocol/environment.ts'
-import { parseAlgorithms, warningOfAlgorithms } from '../collectives/select.ts'
+import { parseAlgorithms, unifyAlgorithms } from '../collectives/select.ts'
 import { isWindows } from '../protocol/windows.ts'
 import { counted } from '../text.ts'
 import { warningOfOtherSystem } from '../transport/native.ts'
@@ -19,6 +19,8 @@ import { UsageError } from './option-table.ts'
 
 export interface Plan extends Mapping {
   readonly programs: readonly ResolvedProgram[]
+  /** Variables that all ranks get, in place of those of their programs. */
+  readonly variables: Readonly<Record<string, string>>
   readonly launcher: NonNullable<LaunchOptions['launcher']>
   /** The scheduler that named the hosts; undefined: the user, or nobody. */
   readonly origin: string | undefined
@@ -82,8 +84,9 @@ export function planJob(
   const ofInstallation = size > 1 && options.transport !== 'zmq' ? warningOfOtherSystem() : undefined
   if (ofInstallation !== undefined) warnings.push(ofInstallation)
   const forced = mapping.placements.map(({ application }) => environments[application]?.['ZMPI_ALGORITHM'])
-  const ofAlgorithms = warningOfAlgorithms(forced)
-  if (ofAlgorithms !== undefined) warnings.push(ofAlgorithms)
+  const unified = unifyAlgorithms(forced)
+  if (unified !== undefined) warnings.push(unified.warning)
+  const variables = unified === undefined ? {} : { ZMPI_ALGORITHM: unified.text }
   if (cannotBind)
     warnings.push('--bind-to core needs taskset (of util-linux, for Linux), which is not in PATH: ranks are not bound')
   for (const { kind, path } of size > 1 ? programs : [])
@@ -95,7 +98,7 @@ export function planJob(
     warnings.push(
       '--insecure: what goes over the network is not encrypted, and anybody there may take part in this job',
     )
-  return { ...mapping, warnings, programs, launcher, origin, network: networkOf(options, entries ?? []) }
+  return { ...mapping, warnings, programs, variables, launcher, origin, network: networkOf(options, entries ?? []) }
 }
 
 /** A job that has lost hosts does not crowd its ranks on the others. */

@@ -153,10 +153,11 @@ class AdoptedRank {
     return this.#segment === undefined ? '' : path
   }
 
-  #enter({ environment: facts, network }: Entry): void {
+  #enter(entry: Entry): void {
+    const { environment: facts, network } = entry
     const segment = facts.segment === '' ? '' : `/proc/${process.pid}/fd/${this.#segment}`
     this.#routes = network && new RouteChecks(network, (_, cut) => this.#hear(cut))
-    this.tell({ type: 'entry', entry: { environment: { ...facts, segment }, network } })
+    this.tell({ type: 'entry', entry: { ...entry, environment: { ...facts, segment } } })
   }
 
   #hear(message: RankMessage): void {

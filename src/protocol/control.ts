@@ -74,6 +74,8 @@ export interface Entry {
   readonly environment: RankEnvironment
   /** undefined: by the job's directory. */
   readonly network: Network | undefined
+  /** Replaces the rank's own `ZMPI_ALGORITHM`, if another launcher has given the ranks different values. */
+  readonly algorithms?: string | undefined
 }
 
 /** From an agent to a rank. `You` are the rank. */

@@ -58,12 +58,14 @@ describe('ranks that know each other by variables @more', function () {
       expect(ended[0]?.stdout).to.match(/^P0P1P2\non \S+ sum 3 last 299999 neighbours 3\n$/)
     })
 
-  it('are warned if only some of them have ZMPI_ALGORITHM', async () => {
-    const forced = { ZMPI_ALGORITHM: 'scan=recursive-doubling' }
-    const ended = await asRanks(3, RING, (rank) => ({ ...torchrun(rank), ...SECRET, ...(rank === 0 && forced) }))
-    expect(ended.map(({ code }) => code)).to.deep.equal([0, 0, 0])
+  it('all follow ZMPI_ALGORITHM if only some of them have it', async () => {
+    const ended = await asRanks(4, [program('sums.mjs', 'launch')], (rank) => ({
+      ...{ ...torchrun(rank), WORLD_SIZE: '4', ...SECRET },
+      ...(rank >= 2 && { ZMPI_ALGORITHM: 'allreduce=recursive-doubling' }),
+    }))
+    expect(ended.map(({ code, stdout }) => [code, stdout])).to.deep.equal(Array.from({ length: 4 }, () => [0, '4\n']))
     expect(ended[0]?.stderr).to.match(
-      /^zmpi: warning: ZMPI_ALGORITHM is "scan=recursive-doubling" on rank 0, but not set on ranks 1–2\. .*wrong results/,
+      /^zmpi: warning: ZMPI_ALGORITHM is not set on ranks 0–1, but "allreduce=recursive-doubling" on ranks 2–3\. All ranks use "a/,
     )
   })
 

@@ -47,6 +47,18 @@ describe('what a rank gets', () => {
     expect((await zmpirun(words, { env: { OWN: 'mine' } })).stdout).to.equal('a b|mine|1\n')
   })
 
+  for (const [where, ...options] of [
+    ['on this host', '--oversubscribe'],
+    ['by agents', '--launcher', 'local', '-H', 'a:1,b:1,c:1,d:1'],
+  ])
+    it(`is the ZMPI_ALGORITHM of another program, so that its collectives are right, ${where} @more`, async () => {
+      const half = ['-n', '2', program('sums.mjs')]
+      const forced = ['-x', 'ZMPI_ALGORITHM=allreduce=recursive-doubling']
+      const { code, stdout, stderr } = await zmpirun([...options, '--no-label', ...half, ':', ...forced, ...half])
+      expect([code, stdout], stderr).to.deep.equal([0, '4\n4\n4\n4\n'])
+      expect(stderr).to.include('All ranks use "allreduce=recursive-doubling"')
+    })
+
   it('is the directory of --wdir, from which the program is looked up too, spaces and all @more', async () => {
     const directory = realpathSync(mkdtempSync(join(tmpdir(), 'zmpi test ')))
     try {

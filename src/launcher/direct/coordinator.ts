@@ -7,7 +7,7 @@
  */
 import { randomBytes, randomInt } from 'node:crypto'
 import type { Engine } from '../../bootstrap/engine.ts'
-import { warningOfAlgorithms } from '../../collectives/select.ts'
+import { unifyAlgorithms } from '../../collectives/select.ts'
 import { pause } from '../../globals.ts'
 import { createLogger } from '../../logger.ts'
 import { version } from '../../package.ts'
@@ -149,15 +149,15 @@ export class Coordinator {
   async #runJob(): Promise<number> {
     const { size, lease, killGrace, transport, logLevel } = this.#options
     const placements = this.#registration.placements()
-    const warning = warningOfAlgorithms(placements.map(({ registrant }) => registrant.algorithms))
-    if (warning !== undefined) process.stderr.write(`zmpi: warning: ${warning}\n`)
+    const unified = unifyAlgorithms(placements.map(({ registrant }) => registrant.algorithms))
+    if (unified !== undefined) process.stderr.write(`zmpi: warning: ${unified.warning}\n`)
     const sharing = await this.#sharing.share(transport === 'zmq' ? [] : placements)
     const facts = { job: this.#job, transport, logLevel, isInsecure: this.#isInsecure, lease, sharing }
     const output = new Output({ stdout: process.stderr, stderr: process.stderr, shared: true }, { size }, () => {})
     const log = createLogger(logLevel, 'zmpi', (line) => output.notice(line))
     const options = { timeout: undefined, killGrace, strict: false, lease }
     const ranks = placements.map(startOf)
-    const entries = entriesOf(placements, facts)
+    const entries = entriesOf(placements, facts).map((entry) => ({ ...entry, algorithms: unified?.text }))
     const request = { options, ranks, output, input: undefined, log, speaker: 'zmpi' } as const
     this.#running = new Job(request, (events) => this.#createAgent(ranks, entries, events))
     const ended = this.#running.run()

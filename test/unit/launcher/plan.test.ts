@@ -44,9 +44,13 @@ describe('planJob', () => {
     expect(() => plan('-n 4 a.js', environment)).to.throw(UsageError, 'mpiprocs gives the slots')
   })
 
-  it('warns if its programs force different algorithms', () => {
+  it('gives all programs the first algorithms that one of them forces, and warns', () => {
     const own = '--oversubscribe -n 1 a.js : -n 2 -x ZMPI_ALGORITHM=allreduce=blocks b.ts'
     expect(plan(own).warnings.join()).to.include('is not set on rank 0, but "allreduce=blocks" on ranks 1–2')
+    expect(plan(own).variables).to.deep.equal({ ZMPI_ALGORITHM: 'allreduce=blocks' })
+    expect(plan(own, { ZMPI_ALGORITHM: 'allreduce=linear' }).variables).to.deep.equal({
+      ZMPI_ALGORITHM: 'allreduce=linear',
+    })
     expect(plan(own, { ZMPI_ALGORITHM: 'allreduce=blocks' }).warnings.join()).not.to.include('ZMPI_ALGORITHM')
   })
 
