@@ -11,6 +11,9 @@ const RATIOS: readonly (readonly [string, string])[] = [
   ['zmpi', 'node'],
   ['zmpi', 'piscina'],
   ['zmpi', 'dask'],
+  ['startPool', 'piscina'],
+  ['startPool', 'workerpool'],
+  ['startPool', 'multiprocessing'],
 ]
 const NOTHING = '-'
 /** Works whose size is no number of bytes that travel, or is always the same. Size 0 and 1 say nothing anywhere. */
@@ -112,6 +115,7 @@ export function formatValue(measured: number, unit: Work['unit'], size: number):
     'thousand/s': 1 / measured / 1e3,
     MiB: measured / 1024 ** 2,
   }[unit]
+  if (shown > 0 && shown < 0.1) return shown.toPrecision(2)
   if (shown >= 1000) return shown.toFixed(0)
   return shown >= 100 ? shown.toFixed(1) : shown.toFixed(2)
 }

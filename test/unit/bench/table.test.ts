@@ -69,6 +69,25 @@ describe('bench table', () => {
     expect(formatValue(0.0125, 'ms', 0)).to.equal('12.50')
   })
 
+  it('shows two digits of a small figure', () => {
+    expect([4.2e-6, 5.1e-5, 1.2e-4, 0].map((seconds) => formatValue(seconds, 'ms', 0))).to.deep.equal([
+      '0.0042',
+      '0.051',
+      '0.12',
+      '0.00',
+    ])
+  })
+
+  it('compares startPool with each of the other pools', () => {
+    const results = new Results()
+    const times = { startPool: 1e-6, piscina: 2e-6, workerpool: 4e-6, multiprocessing: 5e-6 }
+    for (const [name, time] of Object.entries(times)) results.add('pingpong', name, 2, 8, time)
+    const text = renderTable([pingPong], Object.keys(times), results, median)
+    expect(text).to.match(
+      /startPool:piscina +startPool:workerpool +startPool:multiprocessing\n.* 0\.50 +0\.25 +0\.20\n/,
+    )
+  })
+
   it('aligns the first column to the left and the others to the right', () => {
     expect(
       alignColumns([
