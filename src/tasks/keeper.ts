@@ -1,7 +1,7 @@
 /**
  * The changes that counters, locks, queues and remote arrays make, and the Keeper beside the ranks, in the launcher. It wakes ranks that
  * wait for others, and it has the state if the ranks share no memory. So all of them answer while any rank computes. One rank alone has
- * a Keeper in its own process.
+ * a Keeper in its own process. The Keeper also has the error that has ended a rank of `pool()`, until rank 0 takes it.
  */
 import type { Elements, StateRequest } from '../protocol/control.ts'
 import type { Enclosure } from '../protocol/enclosure.ts'
@@ -144,9 +144,13 @@ export interface Endings {
 
 export const NO_ENDINGS: Endings = { count: 0, gone: [] }
 
+/** The name in requests about the error that has ended a rank of `pool()`. That rank puts the error, and rank 0 takes it. */
+export const UNCAUGHT = 'uncaught errors'
+
 export class Keeper {
   /** Each state, and the ranks that may still use it. */
   readonly #kept = new Map<string, { readonly state: Kept; readonly users: Set<number> }>()
+  readonly #uncaught = keepUncaught()
   #endings = NO_ENDINGS
   /** Warns after `LONG_WAIT`, unless the timer is cleared before. */
   readonly warnLater: (text: string) => NodeJS.Timeout
@@ -168,7 +172,8 @@ export class Keeper {
       const state = type === undefined ? keep(users, this) : keepArray(type, length)
       this.#kept.set(name, { state, users: new Set(users) })
     }
-    void Promise.resolve(this.#kept.get(name)?.state[method]?.(rank, ...(values as never[]))).then(reply)
+    const state = name === UNCAUGHT ? this.#uncaught : this.#kept.get(name)?.state
+    void Promise.resolve(state?.[method]?.(rank, ...(values as never[]))).then(reply)
   }
 
   /** The rank does not use the state any more. */
@@ -260,6 +265,18 @@ function keep(members: readonly number[], keeper: Keeper): Kept {
       for (const each of waiting.values()) if (each.rank !== rank) each.reply(keeper.endings)
       waiting.clear()
       end(rank)
+    },
+  }
+}
+
+function keepUncaught(): Kept {
+  const errors = new Map<number, Item>()
+  return {
+    put: (rank, error: Item) => void errors.set(rank, error),
+    take(_rank, ended: number) {
+      const error = errors.get(ended)
+      errors.delete(ended)
+      return error
     },
   }
 }

@@ -8,20 +8,22 @@
 import { availableParallelism } from 'node:os'
 import { relative } from 'node:path'
 import { session } from '../bootstrap/world.ts'
-import { isDepartureError } from '../errors.ts'
+import { isDepartureError, readOr } from '../errors.ts'
 import { isPromise } from '../globals.ts'
 import { allowFailure, ANY_SOURCE, finalize, MpiError, PROC_NULL, world, type Communicator } from '../index.ts'
 import { isOptions } from '../nearest.ts'
+import type { StateRequest } from '../protocol/control.ts'
 import { quoteForShell } from '../text.ts'
-import { LONG_WAIT, onLongWait, setWaitLimit } from '../wait-limits.ts'
+import { LONG_WAIT, onLongWait, setWaitLimit, within } from '../wait-limits.ts'
 import { preloadMessagePack } from '../wire/codec.ts'
 import { Dealer } from './dealer.ts'
 import { Wait } from './demand.ts'
+import { UNCAUGHT } from './keeper.ts'
 import { checkSettings, createRemotes, POOL_OPTIONS, type PoolOptions, type Remotes } from './remotes.ts'
 import { perform, type Tasks } from './server.ts'
-import { describeThrown, nameValue, reviveThrown, type Thrown } from './thrown.ts'
-import { unpackItem } from './values.ts'
-import type { Piece, Reply, Worker } from './work.ts'
+import { describeThrown, nameValue, onUncaught, reviveThrown, reviveUncaught, type Thrown } from './thrown.ts'
+import { unpackItem, type Item } from './values.ts'
+import type { Death, Piece, Reply, Worker } from './work.ts'
 
 export { startPool, type PoolSettings, type StartedPool } from './start-pool.ts'
 export type { CallOptions, MapOptions, PoolOptions, Remote, Remotes } from './remotes.ts'
@@ -60,6 +62,8 @@ const FINALIZED = 'communication has ended while tasks of the pool ran; await al
 let refusal: string | undefined
 /** Milliseconds for which the ranks have run tasks while further tasks waited. */
 let backlogTime = 0
+/** Set once this rank serves rank 0. See `onUncaught`. */
+let forgetUncaught: (() => void) | undefined
 
 /**
  * Every rank calls it with the same tasks. Rank 0 gets them as remote functions and goes on. The other ranks run them and end
@@ -97,6 +101,9 @@ export async function pool(
   if (ranks.rank !== 0) {
     session.say({ type: 'expendable', isExpendable: true, servesPool: true }, false)
     refusal = `a task cannot start a pool: its rank serves the pool of ${names}; call the function itself, which runs here`
+    forgetUncaught ??= onUncaught(ranks.rank, (error) =>
+      session.tell({ name: UNCAUGHT, method: 'put', values: [error] } satisfies StateRequest),
+    )
     // The first task may kill this rank.
     await session.untilHeard()
     if (typeof second === 'function') return await serveBody(ranks, tasks)
@@ -182,6 +189,7 @@ async function serve(ranks: Communicator, tasks: Tasks): Promise<BodyOutcome | u
     // On rank 0, the program's timers and sockets get their turns between pieces.
     if (ranks.rank === 0) await new Promise((resolve) => setImmediate(resolve))
     const piece = order.encoded === undefined ? order : { ...order, items: [unpackItem(order.encoded)] }
+    forgetUncaught?.()
     await perform(tasks, piece, {
       rank: ranks.rank,
       send: async (reply) => {
@@ -223,7 +231,7 @@ function workerOn(rank: number, dealing: Dealing): Worker {
             dealer.demand.refuse(new MpiError('ERR_FREED', FINALIZED, { operation: 'pool' }), true)
           const [, failed, ended = error.message] =
             /: rank \d+ (?:has failed \((.*)\)|(has .*))/s.exec(error.message) ?? []
-          const death = { hasBegun: await hasBegun }
+          const death = { hasBegun: await hasBegun, uncaught: uncaughtOn(rank, tasks) }
           return void dealer.died(worker, failed ?? ended, death)
         }
         await dealer.until(() => !dealer.demand.isEmpty)
@@ -258,6 +266,14 @@ function workerOn(rank: number, dealing: Dealing): Worker {
     },
   }
   return worker
+}
+
+/** Asks the launcher for the error that has ended a rank. After `finalize()`, no answer comes. */
+async function uncaughtOn(rank: number, tasks: Tasks): NonNullable<Death['uncaught']> {
+  const request: StateRequest = { name: UNCAUGHT, method: 'take', values: [rank] }
+  const answer = readOr(undefined, () => within(LONG_WAIT, session.ask(request)))
+  const error = (await answer) as Item | undefined
+  return error === undefined ? {} : await reviveUncaught(error, Object.values(tasks))
 }
 
 /** Warns once if the program waits while all ranks run tasks that were given up. */

@@ -102,10 +102,13 @@ export function onUncaught(rank: number, tell: (item: Item) => void): () => void
   return forget
 }
 
-/** Resolves with the facts for the error that tells of the rank's end. There are none if this process has no memory for them. */
-export async function reviveUncaught(item: Item): Promise<{ readonly cause?: unknown }> {
+/**
+ * Resolves with the facts for the error that tells of the rank's end. There are none if this process has no memory for them.
+ * @param near functions of the program that may see the class of the error
+ */
+export async function reviveUncaught(item: Item, near?: readonly unknown[]): Promise<{ readonly cause?: unknown }> {
   const thrown = readOr(undefined, () => unpackItem(item) as Thrown)
-  return thrown === undefined ? {} : { cause: await reviveThrown(thrown) }
+  return thrown === undefined ? {} : { cause: await reviveThrown(thrown, near) }
 }
 
 /** All errors of one class share these facts. */

@@ -4,6 +4,7 @@ import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node
 import { createServer, type AddressInfo } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { fileURLToPath } from 'node:url'
 import { asRanks, program, together } from './launched.ts'
 
 const SECRET = { ZMPI_SECRET: 'correct horse battery staple' }
@@ -67,6 +68,12 @@ describe('ranks that know each other by variables @more', function () {
     expect(ended[0]?.stderr).to.match(
       /^zmpi: warning: ZMPI_ALGORITHM is not set on ranks 0–1, but "allreduce=recursive-doubling" on ranks 2–3\. All ranks use "a/,
     )
+  })
+
+  it('give rank 0 of a pool the error that has ended another rank', async () => {
+    const words = [fileURLToPath(new URL('../tasks/programs/uncaught.js', import.meta.url))]
+    const [first] = await asRanks(6, words, (rank) => ({ ...torchrun(rank), WORLD_SIZE: '6', ...SECRET }))
+    expect(first, first?.stderr.slice(-2000)).to.include({ code: 0, stdout: 'done\n' })
   })
 
   it('all end with the code of the one that fails', async () => {

@@ -108,6 +108,16 @@ describe('a pool', function () {
     expect(code).to.equal(5)
   })
 
+  for (const [where, ...options] of [
+    ['on one host', '-n', '6'],
+    ['over ZeroMQ', '-n', '6', '--transport', 'zmq'],
+    ['by agents', '--launcher', 'local', '-H', 'a:3,b:3'],
+  ])
+    it(`gives the error that has ended a rank as the cause, ${where} @more`, async () => {
+      const { code, stdout, stderr } = await zmpirun([...options, '--no-label', program('uncaught.ts')])
+      expect([code, stdout], stderr.slice(-2000)).to.deep.equal([0, 'done\n'])
+    })
+
   it('gives all ranks the result of its body, although a rank has died or still runs what nobody needs @more', async () => {
     const { code, stdout } = await zmpirun(['-n', '3', '--no-label', program('gives-up.ts')], { timeout: 50_000 })
     expect([code, stdout]).to.deep.equal([0, 'gave up\n'])
