@@ -133,12 +133,12 @@ export class Observer {
     const first = await this.#surveys.ask(ranks, true)
     const missing = missingPackets(first)
     const areBlocked = first.size === ranks.length && areAllBlocked(first)
-    const isStill = areBlocked && missing.length === 0
-    if (isStill) for (const rank of ranks) this.#options.post(rank, { type: 'allBlocked' })
-    const later = isStill ? await this.#surveys.ask(ranks, false) : undefined
+    const wasQuiescent = areBlocked && missing.length === 0
+    if (wasQuiescent) for (const rank of ranks) this.#options.post(rank, { type: 'allBlocked' })
+    const later = wasQuiescent ? await this.#surveys.ask(ranks, false) : undefined
     this.#isAsking = false
     if (this.#isStopped) return
-    if (later !== undefined && isStandstill(later) && isUnchanged(first, later) && later.size === this.#live().length) {
+    if (later !== undefined && isQuiescent(later) && isUnchanged(first, later) && later.size === this.#live().length) {
       this.stop()
       const ended = this.#options.records.flatMap(({ rank, hasLeft }) => (hasLeft ? [rank] : []))
       return this.#options.onDeadlock(deadlockLines(later, ended))
@@ -226,7 +226,8 @@ function areAllBlocked(states: States): boolean {
   return [...states.values()].every(({ blocked }) => blocked)
 }
 
-export function isStandstill(states: States): boolean {
+/** All ranks are blocked, and no packet is on its way. If a second round shows the same, that is a deadlock. */
+export function isQuiescent(states: States): boolean {
   return areAllBlocked(states) && missingPackets(states).length === 0
 }
 

@@ -1,34 +1,34 @@
 import { expect } from 'chai'
-import { isStandstill, isUnchanged, missingPackets } from '../../../../src/launcher/observer.ts'
+import { isQuiescent, isUnchanged, missingPackets } from '../../../../src/launcher/observer.ts'
 import { receiveFrom, state, states } from './states.ts'
 
 type Packets = [peer: number, sent: number, received: number][]
 
 const waits = (packets: Packets, fields = {}) => state([receiveFrom(0)], { packets, ...fields })
 
-describe('isStandstill', () => {
+describe('isQuiescent', () => {
   it('is true when every rank is blocked and has what the others sent', () => {
-    expect(isStandstill(states(waits([[1, 3, 2]]), waits([[0, 2, 3]])))).to.equal(true)
-    expect(isStandstill(states(waits([]), waits([])))).to.equal(true)
+    expect(isQuiescent(states(waits([[1, 3, 2]]), waits([[0, 2, 3]])))).to.equal(true)
+    expect(isQuiescent(states(waits([]), waits([])))).to.equal(true)
   })
 
   it('is false while a packet is on its way', () => {
-    expect(isStandstill(states(waits([[1, 3, 2]]), waits([[0, 2, 2]])))).to.equal(false)
-    expect(isStandstill(states(waits([[1, 3, 1]]), waits([[0, 2, 3]])))).to.equal(false)
+    expect(isQuiescent(states(waits([[1, 3, 2]]), waits([[0, 2, 2]])))).to.equal(false)
+    expect(isQuiescent(states(waits([[1, 3, 1]]), waits([[0, 2, 3]])))).to.equal(false)
   })
 
   it('is false while the first packet of a pair is on its way', () => {
-    expect(isStandstill(states(waits([[1, 1, 0]]), waits([])))).to.equal(false)
-    expect(isStandstill(states(waits([]), waits([[0, 1, 0]])))).to.equal(false)
+    expect(isQuiescent(states(waits([[1, 1, 0]]), waits([])))).to.equal(false)
+    expect(isQuiescent(states(waits([]), waits([[0, 1, 0]])))).to.equal(false)
   })
 
   it('is false when one rank is not blocked', () => {
-    expect(isStandstill(states(waits([]), waits([], { blocked: false })))).to.equal(false)
+    expect(isQuiescent(states(waits([]), waits([], { blocked: false })))).to.equal(false)
   })
 
   it('does not count what was exchanged with those who have ended, or with oneself', () => {
     expect(
-      isStandstill(
+      isQuiescent(
         states(
           waits([
             [0, 5, 4],
