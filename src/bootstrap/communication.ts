@@ -18,7 +18,7 @@ import { joinStarted, type Membership } from './membership.ts'
 import type { AddressBook } from './peers.ts'
 import { RankSession, type Opening, type SessionOptions } from './session.ts'
 
-interface SessionStart extends Pick<SessionOptions, 'budgetBytes' | 'facts'> {
+interface SessionStart extends Pick<SessionOptions, 'budgetBytes' | 'algorithms' | 'facts'> {
   /** This rank as zmpirun has started it. */
   readonly started: RankEnvironment | undefined
   /** This rank as another launcher has started it. Without both, this process is alone. */

@@ -46,6 +46,8 @@ export interface SessionOptions {
   /** undefined: this process is alone. */
   readonly membership: Membership | undefined
   readonly budgetBytes: number
+  /** The value of `ZMPI_ALGORITHM` in this process. */
+  readonly algorithms?: string | undefined
   readonly facts: ProgramFacts
   /** Makes the concrete transport: the composition root's choice. */
   readonly connect: (entry: Entry | undefined, receiver: Receiver, addresses: AddressBook) => Opening
@@ -101,9 +103,9 @@ export class RankSession {
     return this.#entry?.network?.hosts
   }
 
-  /** The job's value of `ZMPI_ALGORITHM`, if that replaces this rank's own. It is known after the first operation, too. */
+  /** The value of `ZMPI_ALGORITHM` that this rank follows. It is known after the first operation, too. */
   get algorithms(): string | undefined {
-    return this.#entry?.algorithms
+    return this.#entry?.algorithms ?? this.#options.algorithms
   }
 
   endpoint(): Endpoint {
@@ -272,7 +274,7 @@ export class RankSession {
 
   #announce({ address, bound }: Opening, control: ControlClient): void {
     const tell = (where: string): void => control.send({ type: 'open', address: where, host: hostname() })
-    control.send({ type: 'join' })
+    control.send({ type: 'join', algorithms: this.algorithms })
     if (bound !== undefined) return tell(bound)
     address.then(tell, (error: unknown) => {
       control.send({ type: 'broken', reason: `cannot open its sockets: ${String(error)}` })

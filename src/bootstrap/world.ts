@@ -26,16 +26,14 @@ import type { ProgramFacts, RankSession } from './session.ts'
 export class DeferredSession implements Process {
   readonly rank: number
   readonly contexts: ContextIds
-  readonly #ownAlgorithms: Algorithms | undefined
-  #jobAlgorithms: Algorithms | undefined = undefined
+  #algorithms: Algorithms | undefined = undefined
   readonly #make: (facts: ProgramFacts) => RankSession
   readonly #facts: ProgramFacts = { names: new Map(), isServing: false, atLast: () => {}, onOrder: () => {} }
   #session: RankSession | undefined = undefined
 
   /** `make` is called once, and must have the session when it returns. */
-  constructor(rank: number, size: number, algorithms: Algorithms | undefined, make: (_: ProgramFacts) => RankSession) {
+  constructor(rank: number, size: number, make: (_: ProgramFacts) => RankSession) {
     this.rank = rank
-    this.#ownAlgorithms = algorithms
     this.contexts = new ContextIds(rank, size)
     this.#make = make
   }
@@ -50,7 +48,7 @@ export class DeferredSession implements Process {
 
   get algorithms(): Algorithms | undefined {
     const text = this.#session?.algorithms
-    return text === undefined ? this.#ownAlgorithms : (this.#jobAlgorithms ??= parseAlgorithms(text))
+    return text === undefined ? undefined : (this.#algorithms ??= parseAlgorithms(text))
   }
 
   name(context: number, name: string): void {
@@ -142,13 +140,14 @@ function createWorld(): { session: DeferredSession; world: Communicator; self: C
   const direct = started === undefined ? joinEngine(process.env) : undefined
   const place = started ?? direct ?? { rank: 0, size: 1 }
   const { size } = place
-  const forcedAlgorithms = process.env['ZMPI_ALGORITHM']
   const budgetBytes = bufferBytes(process.env['ZMPI_BUFFER'])
-  const algorithms = forcedAlgorithms === undefined ? undefined : parseAlgorithms(forcedAlgorithms)
+  const algorithms = process.env['ZMPI_ALGORITHM']
+  // A wrong value throws at import, before the program has begun.
+  if (algorithms !== undefined) parseAlgorithms(algorithms)
   const load = (): typeof Communication =>
     loadLate(import.meta.url, '../bootstrap/communication.js') as typeof Communication
-  const session = new DeferredSession(place.rank, size, algorithms, (facts) =>
-    load().createSession({ started, direct, budgetBytes, facts }),
+  const session = new DeferredSession(place.rank, size, (facts) =>
+    load().createSession({ started, direct, budgetBytes, algorithms, facts }),
   )
   // Loads code if the program waits for something else before it communicates, as for a file. If it has ended instead, the event loop may
   // still run one timer, but not the next. If this fails, the first operation says why.

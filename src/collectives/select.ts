@@ -136,17 +136,24 @@ export function parseAlgorithms(text: string): Algorithms {
 export function unifyAlgorithms(
   texts: readonly (string | undefined)[],
 ): { readonly text: string; readonly warning: string } | undefined {
+  const text = texts.find(Boolean)
+  const difference = differenceOfAlgorithms([...texts.entries()])
+  if (text === undefined || difference === undefined) return undefined
+  return { text, warning: `${difference}. All ranks use ${JSON.stringify(text)}; next: give them the same value` }
+}
+
+/** Says which ranks have which value of `ZMPI_ALGORITHM`. Returns undefined if all have the same one. */
+export function differenceOfAlgorithms(
+  texts: readonly (readonly [rank: number, text: string | undefined])[],
+): string | undefined {
   const ranks = new Map<string, number[]>()
-  for (const [rank, text] of texts.entries()) {
+  for (const [rank, text] of texts.toSorted(([a], [b]) => a - b)) {
     const value = text ? JSON.stringify(text) : 'not set'
     if (!ranks.has(value)) ranks.set(value, [])
     ranks.get(value)?.push(rank)
   }
-  const text = texts.find(Boolean)
-  if (text === undefined || ranks.size < 2) return undefined
-  const values = [...ranks].map(([value, having]) => `${value} on ${ranksText(having)}`).join(', but ')
-  const warning = `ZMPI_ALGORITHM is ${values}. All ranks use ${JSON.stringify(text)}; next: give them the same value`
-  return { text, warning }
+  if (ranks.size < 2) return undefined
+  return `ZMPI_ALGORITHM is ${[...ranks].map(([value, having]) => `${value} on ${ranksText(having)}`).join(', but ')}`
 }
 
 /** The legal name that is meant, or what has replaced it. */

@@ -3,6 +3,7 @@
  * them at the first failure. The job itself uses no processes and no sockets.
  */
 import type { Readable, Writable } from 'node:stream'
+import { differenceOfAlgorithms } from '../collectives/select.ts'
 import type { AgentMessage, RankMessage, StateRequest } from '../protocol/control.ts'
 import type { EndingSignal } from '../protocol/saving.ts'
 import type { Batch } from '../insight/record.ts'
@@ -102,6 +103,9 @@ export class Job {
   readonly #keeper = new Keeper((text) => this.#say(`warning: ${text}`))
   /** Why hosts were lost that the job can do without, by their names. */
   readonly #lostHosts = new Map<string, string>()
+  /** The rank that has joined first, and its value of `ZMPI_ALGORITHM`. */
+  #firstAlgorithms: readonly [number, string | undefined] | undefined
+  #hasWarnedOfAlgorithms = false
   #lastWait: NodeJS.Timeout | undefined
   /** The time limit, and for each broken connection what decides on its meaning. */
   readonly #timers: NodeJS.Timeout[] = []
@@ -313,6 +317,7 @@ export class Job {
     this.#roster.greet(rank)
     switch (message.type) {
       case 'join':
+        return this.#compareAlgorithms(rank, message.algorithms)
       case 'rank':
       case 'resent':
       case 'exit':
@@ -371,6 +376,16 @@ export class Job {
       case 'state':
         return this.#failure.observer.heard(rank, message)
     }
+  }
+
+  /** A wrapper or the program itself may have set `ZMPI_ALGORITHM`. Other ranks may have begun a collective by now, so this only warns. */
+  #compareAlgorithms(rank: number, text: string | undefined): void {
+    this.#firstAlgorithms ??= [rank, text]
+    const difference = differenceOfAlgorithms([this.#firstAlgorithms, [rank, text]])
+    if (difference === undefined || this.#hasWarnedOfAlgorithms) return
+    this.#hasWarnedOfAlgorithms = true
+    const next = 'next: set it for zmpirun, not in a wrapper or in the program'
+    this.#say(`warning: ${difference}. Collectives may hang or give wrong results; ${next}`)
   }
 
   /** If one of both ranks has ended, that means nothing. Between hosts the decision waits a lease longer, because TCP may be late. */

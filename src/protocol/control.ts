@@ -17,8 +17,8 @@ import type { RankEnvironment } from './environment.ts'
 export type RankMessage =
   /** I am this rank. Said first by a rank that has connected to `ZMPI_CONTROL_PATH`. */
   | { readonly type: 'rank'; readonly rank: number }
-  /** I communicate: tell me who leaves. Said first, at the first operation. */
-  | { readonly type: 'join' }
+  /** I communicate: tell me who leaves. Said first, at the first operation. `algorithms`: my `ZMPI_ALGORITHM`. */
+  | { readonly type: 'join'; readonly algorithms?: string | undefined }
   /** My sockets are open: others reach me at `address`. Said once, when there is need of sockets. */
   | { readonly type: 'open'; readonly address: string; readonly host: string }
   /** At which address is each of these ranks? Answered rank by rank, when it is known or when the rank has ended. */

@@ -57,7 +57,20 @@ describe('what a rank gets', () => {
       const { code, stdout, stderr } = await zmpirun([...options, '--no-label', ...half, ':', ...forced, ...half])
       expect([code, stdout], stderr).to.deep.equal([0, '4\n4\n4\n4\n'])
       expect(stderr).to.include('All ranks use "allreduce=recursive-doubling"')
+      expect(stderr.match(/ZMPI_ALGORITHM/g)).to.have.length(1)
     })
+
+  it('gets one warning if a wrapper sets ZMPI_ALGORITHM for only some ranks @more', async () => {
+    // Ranks that only meet get no wrong result.
+    const plain = ['node', '--input-type=module', '-e', `import { world } from 'zmpi'; await world.barrier()`]
+    const wrapped = ['env', 'ZMPI_ALGORITHM=allreduce=blocks', ...plain]
+    const some = await zmpirun(['-n', '1', ...plain, ':', '-n', '3', ...wrapped])
+    expect(some.code).to.equal(0)
+    expect(some.stderr).to.match(
+      /^zmpirun: warning: ZMPI_ALGORITHM is not set on rank 0, but "allreduce=blocks" on rank [123]\. Collectives may .*; next: .*\n$/,
+    )
+    expect(await zmpirun(['-n', '3', ...wrapped])).to.include({ code: 0, stderr: '' })
+  })
 
   it('is the directory of --wdir, from which the program is looked up too, spaces and all @more', async () => {
     const directory = realpathSync(mkdtempSync(join(tmpdir(), 'zmpi test ')))

@@ -4,7 +4,7 @@ import { RankSession } from '../../../src/bootstrap/session.ts'
 
 function alone(): { session: DeferredSession; made: () => number } {
   let made = 0
-  const session = new DeferredSession(0, 1, undefined, (facts) => {
+  const session = new DeferredSession(0, 1, (facts) => {
     made++
     return new RankSession({
       membership: undefined,
