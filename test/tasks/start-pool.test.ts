@@ -431,6 +431,23 @@ describe('a pool that a program starts', function () {
     expect(stdout.split('\n')).to.have.members(['seen', 'runs', 'answer: 42', ''])
   })
 
+  it('leaves a module with decorators to the compiler of its program @more', async () => {
+    const at = (name: string): string => join(directory, 'tsx', name)
+    mkdirSync(at(''))
+    writeFileSync(at('module.mts'), '@((kind) => kind) class A {}; export const answer = (): number => 0')
+    // It stands for tsx, and compiles only this module.
+    const compiled = `{ format: 'module', source: 'export const answer = () => 42', shortCircuit: true }`
+    const hook = `export const load = (url, context, next) => (url.endsWith('.mts') ? ${compiled} : next(url, context))`
+    writeFileSync(at('hooks.mjs'), hook)
+    writeFileSync(at('loader.mjs'), `import { register } from 'node:module'; register('./hooks.mjs', import.meta.url)`)
+    const env = { ...process.env, TMPDIR: directory, XDG_RUNTIME_DIR: undefined }
+    const words = ['--import', at('loader.mjs'), program('watched.js'), at('module.mts')]
+    const { stdout } = await promisify(execFile)(process.execPath, words, { env }).finally(() =>
+      rmSync(at(''), { recursive: true }),
+    )
+    expect(stdout).to.equal('answer: 42\n')
+  })
+
   it('loads its module by require if the loader of its program serves only that @more', async () => {
     const at = (name: string): string => join(directory, 'ts-node', name)
     mkdirSync(at(''))
