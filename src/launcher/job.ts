@@ -41,6 +41,8 @@ export interface JobRequest {
   readonly onRequest?: RequestHandler
   /** A rank that may fail has done so. */
   readonly onLost?: (rank: number, how: string) => void
+  /** No rank may fail, even if it calls `allowFailure()` or serves a pool. */
+  readonly needsAllRanks?: boolean
   readonly runs?: JobRuns
   /** Begins the launcher's own lines. @default 'zmpirun' */
   readonly speaker?: Speaker
@@ -352,7 +354,7 @@ export class Job {
         return
       }
       case 'expendable':
-        record.isExpendable = message.isExpendable
+        record.isExpendable = message.isExpendable && this.#request.needsAllRanks !== true
         record.servesPool = message.servesPool === true
         return
       case 'backlog': {

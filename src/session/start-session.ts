@@ -72,7 +72,8 @@ export async function startSession(settings: SessionSettings = {}): Promise<Sess
         watch = watchForStandstill(calls, job, say)
       },
       onRequest,
-      onLost() {},
+      // Each call has a result from each rank.
+      needsAllRanks: true,
     },
   ).then(
     ({ error }) => calls.ended(error ?? new MpiError('ERR_RANK_EXITED', 'the ranks of the session have ended')),

@@ -170,6 +170,21 @@ describe('a session', function () {
       .and.include({ message: 'forgotten', rank: 1 })
   })
 
+  for (const how of ['calls allowFailure()', 'serves a pool'])
+    it(`is over if a rank dies that ${how} @more`, async () => {
+      ranks = await startSession(SETTINGS)
+      const call = ranks.run(async ({ world, allowFailure }, servesPool) => {
+        const die = () => new Promise(() => void Promise.reject(new RangeError('forgotten')))
+        const { pool } = await import('zmpi/pool')
+        if (servesPool) return pool({ die }, (remotes) => remotes.die().catch(() => {}))
+        allowFailure()
+        return world.rank === 1 ? die() : undefined
+      }, how === 'serves a pool')
+      const death = (await call.catch((error: unknown) => error)) as Error
+      expect(death).to.include({ code: 'ERR_RANK_FAILED', rank: 1, message: 'rank 1 exited with code 1' })
+      expect(death.cause).to.be.instanceOf(RangeError)
+    })
+
   it('gives that cause also if a listener exits later, but not an error that an earlier call has handled @more', async () => {
     const causeAfter = async (exits: boolean): Promise<unknown> => {
       await using session = await startSession(SETTINGS)
