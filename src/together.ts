@@ -5,6 +5,10 @@
  */
 import { withErrorName } from './errors.ts'
 import { hostName, MpiError, type Communicator } from './index.ts'
+import { shareInProcess } from './package.ts'
+
+/** The communicators of the calls that have not ended. A session frees those that a failed function has left behind. */
+export const unfinished = shareInProcess('unfinished calls', () => new Set<Promise<Communicator>>())
 
 /**
  * Calls a function with a communicator that only this call uses: the program may call other collectives meanwhile. All ranks
@@ -17,14 +21,18 @@ export async function together<T>(
   work: (own: Communicator) => Promise<T>,
 ): Promise<T> {
   const named: { duplicate(call: { readonly reportedCall: string }): Promise<Communicator> } = communicator
-  const own = await named.duplicate({ reportedCall: call }).catch((error: Error) => {
+  const made = named.duplicate({ reportedCall: call }).catch((error: Error) => {
     error.message = error.message.replace(/^duplicate\(.*?\)/, call)
     throw error
   })
+  let own: Communicator | undefined
+  unfinished.add(made)
   try {
+    own = await made
     return await work(own)
   } finally {
-    await own.free()
+    unfinished.delete(made)
+    await own?.free()
   }
 }
 

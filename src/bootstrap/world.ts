@@ -5,7 +5,7 @@
 import { parseAlgorithms, type Algorithms } from '../collectives/select.ts'
 import { checkOptions, limitsOf } from '../comm/arguments.ts'
 import type { Communicator } from '../comm/communicator.ts'
-import { ContextIds, Group, type Process } from '../comm/group.ts'
+import { ContextIds, Group, SELF, type Process } from '../comm/group.ts'
 import { RankCommunicator } from '../comm/rank-communicator.ts'
 import { readOr } from '../errors.ts'
 import type * as Recorder from '../insight/recorder.ts'
@@ -135,7 +135,7 @@ export class DeferredSession implements Process {
   }
 }
 
-function createWorld(): { session: DeferredSession; world: Communicator; self: Communicator } {
+function createWorld(): { session: DeferredSession; world: RankCommunicator; self: Communicator } {
   const started = readEnvironment(process.env)
   const direct = started === undefined ? joinEngine(process.env) : undefined
   const place = started ?? direct ?? { rank: 0, size: 1 }
@@ -165,7 +165,7 @@ function createWorld(): { session: DeferredSession; world: Communicator; self: C
   return {
     session,
     world: new RankCommunicator(session, everybody, 0, 'world'),
-    self: new RankCommunicator(session, new Group([session.rank]), 2, 'self'),
+    self: new RankCommunicator(session, new Group([session.rank]), SELF, 'self'),
   }
 }
 
@@ -183,6 +183,11 @@ export const self: Communicator = shared.self
 export function worldOf(context: number): Communicator {
   const all = new Group(Array.from({ length: world.size }, (_, rank) => rank))
   return new RankCommunicator(session, all, context, 'world')
+}
+
+/** No earlier message reaches `world` after this. All ranks call it with the same context, which one of them has chosen. */
+export function renewWorld(context: number): void {
+  RankCommunicator.renew(shared.world, context)
 }
 
 /** Joins the ranks of another launcher, at import, because they must find each other first. Throws MpiError `ERR_LAUNCH`. */

@@ -36,7 +36,8 @@ export class Group {
 }
 
 /** The first contexts are those of `world`, which has 0 and 1, and `self`. */
-const PERMANENT = 4
+export const SELF = 2
+export const PERMANENT = 4
 
 export class Context extends Group implements Scope {
   readonly process: Process
@@ -64,11 +65,6 @@ export class Context extends Group implements Scope {
     return this.rankOf(this.process.rank)
   }
 
-  /** `world` and `self` are never freed. */
-  get isPermanent(): boolean {
-    return this.id < PERMANENT
-  }
-
   get isFreed(): boolean {
     return this.#isFreed
   }
@@ -92,7 +88,6 @@ export class Context extends Group implements Scope {
   /** Ends the operations that wait. No other can be started. */
   free(): void {
     if (this.#isFreed) return
-    if (this.isPermanent) throw new TypeError(`${this.name} cannot be freed; it ends with the job`)
     const endpoint = this.endpoint()
     this.#isFreed = true
     this.#endpoint = undefined

@@ -33,7 +33,7 @@ import type {
   SendOptions,
   SendReceiveOptions,
 } from './communicator.ts'
-import { Context, type Group, type Process } from './group.ts'
+import { Context, PERMANENT, type Group, type Process } from './group.ts'
 import type { Makers } from './makers.ts'
 import type * as MakersModule from './makers.ts'
 import * as packing from './packing.ts'
@@ -58,17 +58,28 @@ export class RankCommunicator implements Communicator {
   declare readonly rank: number
   declare readonly size: number
   readonly name: string
-  readonly #context: Context
+  /** A program cannot free `world` and `self`. */
+  readonly #isPermanent: boolean
+  #context: Context
   /** Undefined before the first collective. */
   #calls: Calls.CollectiveCalls | undefined = undefined
 
   /** `context` is the number of its messages; it has the next one too. */
   constructor(process: Process, group: Group, context: number, name: string) {
     this.#context = new Context(process, group, context, name)
+    this.#isPermanent = context < PERMANENT
     this.name = name
     // So `if (world.rank = 0)` throws. It would make every rank 0.
     const numbers = { rank: group.rankOf(process.rank), size: group.size }
     for (const [key, value] of Object.entries(numbers)) Object.defineProperty(this, key, { value, enumerable: true })
+  }
+
+  /** Gives a communicator a new context. Its operations that wait end, and its earlier messages are dropped. */
+  static renew(communicator: RankCommunicator, context: number): void {
+    const old = communicator.#context
+    old.free()
+    communicator.#context = new Context(old.process, old, context, old.name)
+    communicator.#calls = undefined
   }
 
   send(value: unknown, destination: number, options?: SendOptions): Promise<void> {
@@ -320,11 +331,12 @@ export class RankCommunicator implements Communicator {
   }
 
   async free(): Promise<void> {
+    if (this.#isPermanent) throw new TypeError(`${this.name} cannot be freed; it ends with the job`)
     this.#context.free()
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    if (!this.#context.isPermanent) await this.free()
+    if (!this.#isPermanent) await this.free()
   }
 
   async *#messages<T>(source: number, options: Options | undefined): AsyncIterableIterator<Message<T>> {

@@ -8,13 +8,14 @@ import { placeOfRun, textOf, type FunctionText } from './text.ts'
 export type RankRequest =
   /**
    * Answered with the next call. It comes before `done`, so that call can begin at once, even if the program then computes. `file`: for
-   * large values. `context`: from one rank, the number of the call's communicator.
+   * large values. `context`: from one rank, the number of the call's communicator. `spare`: from one rank, another unused number.
    */
   | {
       readonly type: 'next'
       readonly size: number
       readonly file: Item['file']
       readonly context: number | undefined
+      readonly spare?: number | undefined
     }
   /**
    * The function has ended. Answered when no rank waits for this one any more: all have ended it, or one has thrown. `printed`: all bytes
@@ -32,6 +33,8 @@ export interface NextCall extends Item {
   readonly call: number
   /** Of the communicator that the function gets. */
   readonly context: number
+  /** After a call that has failed: the new context of the `world` that modules import. The old one may hold messages of that call. */
+  readonly importedContext: number | undefined
 }
 
 export interface CallBody {
@@ -76,6 +79,9 @@ export class SessionCalls {
   #number = 0
   /** The communicator of the next call. One of the ranks chooses its number. */
   #context = 0
+  #spare = 0
+  /** Of the latest call that has ended on all ranks. */
+  #hasFailed = false
   #size = Infinity
   /** Set when the current call has failed on a rank. */
   #timer: NodeJS.Timeout | undefined
@@ -118,6 +124,7 @@ export class SessionCalls {
         rank.next = { answer, file: request.file }
         this.#size = request.size
         this.#context = request.context ?? this.#context
+        this.#spare = request.spare ?? this.#spare
         this.#begin()
         return true
       case 'done':
@@ -162,11 +169,12 @@ export class SessionCalls {
     if (call === undefined) return
     this.#current = call
     this.#number++
+    const importedContext = this.#hasFailed ? this.#spare : undefined
     for (const rank of ranks) {
       const { answer, file } = rank.next as NonNullable<SessionRank['next']>
       rank.next = undefined
       answer(
-        { ...call.item, file, call: this.#number, context: this.#context } satisfies NextCall,
+        { ...call.item, file, call: this.#number, context: this.#context, importedContext } satisfies NextCall,
         rank === ranks.at(-1),
       )
     }
@@ -180,6 +188,7 @@ export class SessionCalls {
     if (isOver || this.#timer !== undefined) this.#tell()
     if (!isOver) return
     settle(call)
+    this.#hasFailed = this.#timer !== undefined
     clearTimeout(this.#timer)
     this.#timer = undefined
     this.#isStuck = false

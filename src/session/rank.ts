@@ -1,13 +1,14 @@
 /** The program of a rank of a session: runs one function after the other, until the session ends. */
 import { snapshot } from '../bootstrap/blocked-detector.ts'
-import { session, worldOf } from '../bootstrap/world.ts'
-import { Context } from '../comm/group.ts'
+import { renewWorld, session, worldOf } from '../bootstrap/world.ts'
+import { Context, SELF } from '../comm/group.ts'
 import { pause } from '../globals.ts'
 import * as zmpi from '../index.ts'
 import { CHANGES, freedMeanwhileError } from '../p2p/operation.ts'
 import { Outgoing } from '../p2p/outgoing.ts'
 import { describeThrown, onUncaught } from '../tasks/thrown.ts'
 import { unpackItem, type Item } from '../tasks/values.ts'
+import { unfinished } from '../together.ts'
 import { createFile } from '../transport/shared-memory/memory-file.ts'
 import { preloadMessagePack } from '../wire/codec.ts'
 import { packNamed, type CallBody, type NextCall, type RankRequest } from './calls.ts'
@@ -21,6 +22,8 @@ let world = everybody
 let [begun, ended] = [0, 0]
 /** The bytes of stdout and stderr at the end of the latest call. */
 let printed = 0
+/** Chosen by rank 0: the context that the imported `world` gets after the next call that fails. */
+let spare: number | undefined
 
 const ask = (request: RankRequest, isAwaited?: boolean) => session.ask(request, isAwaited)
 
@@ -42,18 +45,24 @@ async function watchOthers(): Promise<void> {
 function endWaits(): void {
   const endpoint = session.endpoint()
   void world.free()
+  endUnfinished()
   // Ranks that send to this one learn that it receives nothing more.
   endpoint.look()
   for (const operation of ended < begun ? [...endpoint.waiting()] : []) {
     const { context, scope } = operation
     if (context === CHANGES) endpoint.inbox.forget(context, scope)
-    else if (scope instanceof Context && !scope.isPermanent) {
+    else if (scope instanceof Context && scope.id !== SELF) {
       scope.free()
       // A send outlasts `free`, and its receiver keeps a communicator on which nothing waits there.
       if (operation instanceof Outgoing && !operation.settled)
         endpoint.peers.get(operation.peer.rank).sends.cancel(operation, () => freedMeanwhileError(operation, scope))
     }
   }
+}
+
+/** A call such as `writeArray` that nobody awaits would wait for ever for the ranks on which it has ended. */
+function endUnfinished(): void {
+  for (const made of unfinished) made.then((own) => own.free()).catch(() => {})
 }
 
 function placeOfWait(): string {
@@ -105,7 +114,8 @@ function countPrinted(): number | undefined {
 function askForCall(file: Item['file']): Promise<NextCall> {
   // A rank has only its share of the numbers for communicators, so the ranks take turns.
   const context = ended % size === rank ? session.contexts.choose() : undefined
-  return ask({ type: 'next', size, file, context }, false) as Promise<NextCall>
+  if (rank === 0) spare ??= session.contexts.choose()
+  return ask({ type: 'next', size, file, context, spare }, false) as Promise<NextCall>
 }
 
 preloadMessagePack()
@@ -128,6 +138,13 @@ for (let asked = askForCall(file); ;) {
   const next = await session.during(asked)
   const body = unpackItem(next) as CallBody
   world = worldOf(next.context)
+  if (next.importedContext !== undefined) {
+    renewWorld(next.importedContext)
+    spare = undefined
+    endUnfinished()
+  }
+  // What earlier functions have begun goes on, even if this one fails.
+  unfinished.clear()
   begun = next.call
   forgetUncaught()
   const timer = watchFunction(begun, body.work)

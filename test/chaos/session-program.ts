@@ -14,8 +14,8 @@ interface Plan {
   /** Chooses the operation of each round. */
   readonly rounds: readonly number[]
   readonly length: number
-  /** The operations use a duplicate of `world`. */
-  readonly isDuplicate: boolean
+  /** The operations use the `world` of the call, a duplicate of it, or the one that modules import. */
+  readonly communicator: 'own' | 'duplicate' | 'imported'
   /** @param turns of the event loop, for which the rank takes part in that round before it throws. Undefined: it does not begin it */
   readonly failure: { readonly rank: number; readonly round: number; readonly turns: number | undefined } | undefined
 }
@@ -24,8 +24,11 @@ interface Plan {
 async function work({ world, Op, state }: Tools, plan: Plan): Promise<number> {
   const { call, length, failure } = plan
   const calls = (state['calls'] = Number(state['calls'] ?? 0) + 1)
-  const [shared, files] = await Promise.all([import('zmpi/shared'), import('zmpi/files')])
-  const ranks = plan.isDuplicate ? await world.duplicate() : world
+  const [zmpi, shared, files] = await Promise.all([import('zmpi'), import('zmpi/shared'), import('zmpi/files')])
+  // After so many calls, the ranks use their board, until a call fails.
+  for (let barriers = 0; call === 1 && barriers < 200; barriers++) await zmpi.world.barrier()
+  const ranks =
+    plan.communicator === 'duplicate' ? await world.duplicate() : plan.communicator === 'own' ? world : zmpi.world
   const { rank, size } = ranks
   const next = (rank + 1) % size
   // A message of another call would have other numbers.
@@ -100,7 +103,7 @@ for (let call = 1; call <= CALLS; call++) {
     call,
     rounds,
     length: random.pick([5, 5000, 200_000]),
-    isDuplicate: random.chance(0.5),
+    communicator: call === 1 ? 'imported' : random.pick(['own', 'duplicate', 'imported'] as const),
     failure: random.chance(0.8) ? { rank: random.below(size), round: random.below(rounds.length), turns } : undefined,
   }
   const results = session.run(work, plan)

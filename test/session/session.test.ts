@@ -156,6 +156,71 @@ describe('a session', function () {
     expect(later).to.include({ code: 'ERR_RANK_FAILED' })
   })
 
+  it('gives no message of a failed call to a module that imports world @more', async () => {
+    const session = (ranks = await startSession(SETTINGS))
+    const sum = (value: number, fails = false) =>
+      session.run(
+        async (_, own, isFailing) => {
+          const { world, Op } = await import('zmpi')
+          if (isFailing && world.rank === 0) throw new RangeError('mine')
+          return world.reduce(own, Op.sum)
+        },
+        value,
+        fails,
+      )
+    for (const value of [1, 2, 3]) {
+      expect(await sum(100, true).catch(String)).to.equal('RangeError: mine')
+      expect((await sum(value))[0]).to.equal(3 * value)
+    }
+  })
+
+  it('ends waits on the imported world if a rank throws, and keeps its messages otherwise @more', async () => {
+    ranks = await startSession(SETTINGS)
+    for (const how of ['barrier', 'receive', 'counter', 'lines', 'pool']) {
+      const failed = ranks.run(async (_, what) => {
+        const { world } = await import('zmpi')
+        // After so many calls, the ranks use their board.
+        for (let call = 0; call < 200; call++) await world.barrier()
+        if (world.rank === 1) throw new RangeError(what)
+        if (what === 'barrier') await world.barrier()
+        if (what === 'receive') await world.receive()
+        if (what === 'counter') await (await import('zmpi/shared')).counter()
+        if (what === 'lines') await (await import('zmpi/files')).lines('package.json').next()
+        if (what === 'pool') await (await import('zmpi/pool')).pool({}, () => {})
+      }, how)
+      expect(await failed.catch(String)).to.equal(`RangeError: ${how}`)
+    }
+    await ranks.run(async ({ world: { rank, size } }) => (await import('zmpi')).world.send(rank, (rank + 1) % size))
+    expect(await ranks.run(async () => (await import('zmpi')).world.receive())).to.deep.equal([2, 0, 1])
+    const freed = ranks.run(async () => (await import('zmpi')).world.free())
+    expect(await freed.catch(String)).to.include('world cannot be freed')
+  })
+
+  it('ends a writeArray that a function has left behind by an error, so that the next one begins @more', async () => {
+    const workingDirectory = mkdtempSync(join(tmpdir(), 'zmpi-session-'))
+    ranks = await startSession({ ...SETTINGS, workingDirectory })
+    const failed = ranks.run(async ({ world, state }) => {
+      const { writeArray } = await import('zmpi/files')
+      const kept = (state['kept'] = await world.duplicate())
+      // The other ranks begin the call, but give rank 0 no block.
+      const reportedCall = 'writeArray()'
+      if (world.rank > 0) await Reflect.apply(Reflect.get(kept, 'duplicate'), kept, [{ reportedCall }])
+      else state['left'] = writeArray('a.npy', new Uint8Array(1), {}, kept).catch((error: Error) => error)
+      await world.barrier()
+      throw new RangeError('mine')
+    })
+    try {
+      expect(await failed.catch(String)).to.equal('RangeError: mine')
+      const [left] = await ranks.run(async ({ state }) => {
+        await (await import('zmpi/files')).writeArray('a.npy', new Uint8Array(1), {}, state['kept'])
+        return state['left'] as unknown
+      })
+      expect(left).to.include({ code: 'ERR_FREED' })
+    } finally {
+      rmSync(workingDirectory, { recursive: true })
+    }
+  })
+
   it('gives the error that has ended a rank as the cause @more', async () => {
     ranks = await startSession(SETTINGS)
     const death = await ranks
