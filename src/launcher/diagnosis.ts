@@ -122,17 +122,21 @@ function nearlyMatched({ rank, state: { unreceived }, operation }: Wait): string
   if (kind !== 'receive') return undefined
   const from = peers.length === 0 ? 'any rank' : ranksText(peers)
   const isFrom = (source: number): boolean => peers.length === 0 || peers.includes(source)
+  const fitting = unreceived.filter((message) => isFrom(message.source) && (tag ?? message.tag) === message.tag)
   const here = unreceived.filter((message) => message.communicator === communicator)
+  const wrongCommunicator = (source: number, other: string): string =>
+    `wrong communicator: rank ${rank} waits on ${communicator}, but the message from rank ${source} is on ${other}`
+  // All duplicates of a communicator have one name.
+  const onSameName = fitting.find((message) => here.includes(message))
+  if (onSameName !== undefined) return wrongCommunicator(onSameName.source, 'another one of that name')
   const otherTag = here.find(({ source }) => isFrom(source))
   if (otherTag !== undefined)
     return `wrong tag: rank ${rank} waits for tag ${tag} from ${from}, but what rank ${otherTag.source} has sent has tag ${otherTag.tag}`
   const otherSource = here.find((message) => tag === undefined || message.tag === tag)
   if (otherSource !== undefined)
     return `wrong source: rank ${rank} waits for ${from}, but the message ${tag === undefined ? '' : `with tag ${tag} `}is from rank ${otherSource.source}`
-  const elsewhere = unreceived.find((message) => isFrom(message.source) && (tag ?? message.tag) === message.tag)
-  if (elsewhere !== undefined)
-    return `wrong communicator: rank ${rank} waits on ${communicator}, but the message from rank ${elsewhere.source} is on ${elsewhere.communicator}`
-  return undefined
+  const [elsewhere] = fitting
+  return elsewhere && wrongCommunicator(elsewhere.source, elsewhere.communicator)
 }
 
 /** A script has ended, and what it sent is not received. */

@@ -32,6 +32,14 @@ describe('likelyCauses', () => {
     ])
   })
 
+  for (const tag of [5, undefined])
+    it(`names a message on another communicator of the same name, for the tag ${tag}`, () => {
+      const all = states(state([receive([1], tag)], { unreceived: [...lies(1, 5), ...lies(1, 6)] }), [receiveFrom(0)])
+      expect(likelyCauses(all, [])).to.deep.equal([
+        'wrong communicator: rank 0 waits on world, but the message from rank 1 is on another one of that name',
+      ])
+    })
+
   it('does not take a message of no concern for the cause', () => {
     const all = states(state([receive([1], 5)], { unreceived: lies(2, 6) }), [receiveFrom(0)], [receiveFrom(0)])
     expect(likelyCauses(all, [])[0]).not.to.match(/wrong/)
