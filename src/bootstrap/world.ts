@@ -135,7 +135,7 @@ export class DeferredSession implements Process {
   }
 }
 
-function createWorld(): { session: DeferredSession; world: RankCommunicator; self: Communicator } {
+function createWorld(): { session: DeferredSession; world: Communicator; self: Communicator } {
   const started = readEnvironment(process.env)
   const direct = started === undefined ? joinEngine(process.env) : undefined
   const place = started ?? direct ?? { rank: 0, size: 1 }
@@ -183,11 +183,6 @@ export const self: Communicator = shared.self
 export function worldOf(context: number): Communicator {
   const all = new Group(Array.from({ length: world.size }, (_, rank) => rank))
   return new RankCommunicator(session, all, context, 'world')
-}
-
-/** No earlier message reaches `world` after this. All ranks call it with the same context, which one of them has chosen. */
-export function renewWorld(context: number): void {
-  RankCommunicator.renew(shared.world, context)
 }
 
 /** Joins the ranks of another launcher, at import, because they must find each other first. Throws MpiError `ERR_LAUNCH`. */

@@ -35,8 +35,9 @@ export class Group {
   }
 }
 
-/** The first contexts are those of `world`, which has 0 and 1, and `self`. */
+/** The context of `self`. `world` has 0 and 1. */
 export const SELF = 2
+/** The contexts below this one are those of `world` and `self`. */
 export const PERMANENT = 4
 
 export class Context extends Group implements Scope {
@@ -83,6 +84,13 @@ export class Context extends Group implements Scope {
       })
     this.#endpoint = this.process.endpoint()
     return this.#endpoint
+  }
+
+  /** True if the communicator was used since the last call of this method, or was freed. */
+  takeUse(): boolean {
+    const isUsed = this.#endpoint !== undefined || this.#isFreed
+    this.#endpoint = undefined
+    return isUsed
   }
 
   /** Ends the operations that wait. No other can be started. */

@@ -74,6 +74,11 @@ export class RankCommunicator implements Communicator {
     for (const [key, value] of Object.entries(numbers)) Object.defineProperty(this, key, { value, enumerable: true })
   }
 
+  /** See `Context.takeUse`. */
+  static takeUse(communicator: RankCommunicator): boolean {
+    return communicator.#context.takeUse()
+  }
+
   /** Gives a communicator a new context. Its operations that wait end, and its earlier messages are dropped. */
   static renew(communicator: RankCommunicator, context: number): void {
     const old = communicator.#context

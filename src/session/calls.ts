@@ -18,10 +18,16 @@ export type RankRequest =
       readonly spare?: number | undefined
     }
   /**
-   * The function has ended. Answered when no rank waits for this one any more: all have ended it, or one has thrown. `printed`: all bytes
-   * that the rank has written to stdout and stderr, if they have grown.
+   * The function has ended. Answered when no rank waits for this one any more: with false if all have ended it, with true if one has
+   * thrown. `printed`: all bytes that the rank has written to stdout and stderr, if they have grown. `hasUsedImported`: the rank has used
+   * the `world` that modules import, since the end of the function before.
    */
-  | { readonly type: 'done'; readonly reply: Item; readonly printed?: number | undefined }
+  | {
+      readonly type: 'done'
+      readonly reply: Item
+      readonly printed?: number | undefined
+      readonly hasUsedImported?: boolean
+    }
   /** Answered with the number of the next call that fails on a rank, later than this one. */
   | { readonly type: 'watch'; readonly call: number }
   /** The rank still runs a call that has failed. */
@@ -33,7 +39,7 @@ export interface NextCall extends Item {
   readonly call: number
   /** Of the communicator that the function gets. */
   readonly context: number
-  /** After a call that has failed: the new context of the `world` that modules import. The old one may hold messages of that call. */
+  /** The new context of the `world` that modules import, if the old one may hold messages of a call that has failed. */
   readonly importedContext: number | undefined
 }
 
@@ -80,8 +86,8 @@ export class SessionCalls {
   /** The communicator of the next call. One of the ranks chooses its number. */
   #context = 0
   #spare = 0
-  /** Of the latest call that has ended on all ranks. */
-  #hasFailed = false
+  /** A rank has used the imported `world` in the current call. After that call, this stays true only if it has failed. */
+  #hasUsedImported = false
   #size = Infinity
   /** Set when the current call has failed on a rank. */
   #timer: NodeJS.Timeout | undefined
@@ -129,6 +135,7 @@ export class SessionCalls {
         return true
       case 'done':
         Object.assign(rank, { done: answer, place: undefined })
+        this.#hasUsedImported ||= request.hasUsedImported === true
         this.#done(number, readOutcome(number, request.reply))
         return true
       case 'watch':
@@ -169,7 +176,8 @@ export class SessionCalls {
     if (call === undefined) return
     this.#current = call
     this.#number++
-    const importedContext = this.#hasFailed ? this.#spare : undefined
+    const importedContext = this.#hasUsedImported ? this.#spare : undefined
+    this.#hasUsedImported = false
     for (const rank of ranks) {
       const { answer, file } = rank.next as NonNullable<SessionRank['next']>
       rank.next = undefined
@@ -188,7 +196,7 @@ export class SessionCalls {
     if (isOver || this.#timer !== undefined) this.#tell()
     if (!isOver) return
     settle(call)
-    this.#hasFailed = this.#timer !== undefined
+    this.#hasUsedImported &&= this.#timer !== undefined
     clearTimeout(this.#timer)
     this.#timer = undefined
     this.#isStuck = false
@@ -199,7 +207,7 @@ export class SessionCalls {
   /** Tells ranks that have ended the current call that no other one waits for them, and all that it has failed, if so. */
   #tell(): void {
     for (const rank of this.#ranks.values()) {
-      rank.done?.(null)
+      rank.done?.(this.#timer !== undefined)
       rank.done = undefined
       if (this.#timer === undefined || rank.watch === undefined || rank.watch.call === this.#number) continue
       rank.watch.answer(this.#number)

@@ -1,7 +1,8 @@
 /** The program of a rank of a session: runs one function after the other, until the session ends. */
 import { snapshot } from '../bootstrap/blocked-detector.ts'
-import { renewWorld, session, worldOf } from '../bootstrap/world.ts'
+import { session, worldOf } from '../bootstrap/world.ts'
 import { Context, SELF } from '../comm/group.ts'
+import { RankCommunicator } from '../comm/rank-communicator.ts'
 import { pause } from '../globals.ts'
 import * as zmpi from '../index.ts'
 import { CHANGES, freedMeanwhileError } from '../p2p/operation.ts'
@@ -16,13 +17,15 @@ import { explainName, makeFunction, placeOfRun, prepareCompiler, type FunctionTe
 
 const { world: everybody, ...tools } = zmpi
 const { rank, size } = everybody
+/** The `world` that modules import. Unlike that of a function, it outlasts a call. */
+const imported = everybody as RankCommunicator
 const state = {}
 let world = everybody
 /** The latest calls that have begun and ended on this rank. */
 let [begun, ended] = [0, 0]
 /** The bytes of stdout and stderr at the end of the latest call. */
 let printed = 0
-/** Chosen by rank 0: the context that the imported `world` gets after the next call that fails. */
+/** Chosen by rank 0: the next context of the imported `world`. */
 let spare: number | undefined
 
 const ask = (request: RankRequest, isAwaited?: boolean) => session.ask(request, isAwaited)
@@ -45,7 +48,6 @@ async function watchOthers(): Promise<void> {
 function endWaits(): void {
   const endpoint = session.endpoint()
   void world.free()
-  endUnfinished()
   // Ranks that send to this one learn that it receives nothing more.
   endpoint.look()
   for (const operation of ended < begun ? [...endpoint.waiting()] : []) {
@@ -139,9 +141,8 @@ for (let asked = askForCall(file); ;) {
   const body = unpackItem(next) as CallBody
   world = worldOf(next.context)
   if (next.importedContext !== undefined) {
-    renewWorld(next.importedContext)
+    RankCommunicator.renew(imported, next.importedContext)
     spare = undefined
-    endUnfinished()
   }
   // What earlier functions have begun goes on, even if this one fails.
   unfinished.clear()
@@ -154,6 +155,13 @@ for (let asked = askForCall(file); ;) {
   asked = askForCall(file)
   // This rank waits for the others, which may wait for it.
   const site = { stack: `\n    at ${body.work.file}:${body.work.line}:1` }
-  await session.untilChanged('the end of run()', site, ask({ type: 'done', reply, printed: countPrinted() }))
+  const done = ask({
+    type: 'done',
+    reply,
+    printed: countPrinted(),
+    hasUsedImported: RankCommunicator.takeUse(imported),
+  })
+  const hasFailed = await session.untilChanged('the end of run()', site, done)
+  if (hasFailed === true) endUnfinished()
   await world.free()
 }

@@ -191,6 +191,8 @@ describe('a session', function () {
       expect(await failed.catch(String)).to.equal(`RangeError: ${how}`)
     }
     await ranks.run(async ({ world: { rank, size } }) => (await import('zmpi')).world.send(rank, (rank + 1) % size))
+    // This call fails without the imported world.
+    expect(await ranks.run(() => Promise.reject(new RangeError('typo'))).catch(String)).to.equal('RangeError: typo')
     expect(await ranks.run(async () => (await import('zmpi')).world.receive())).to.deep.equal([2, 0, 1])
     const freed = ranks.run(async () => (await import('zmpi')).world.free())
     expect(await freed.catch(String)).to.include('world cannot be freed')
