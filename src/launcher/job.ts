@@ -41,8 +41,8 @@ export interface JobRequest {
   readonly onRequest?: RequestHandler
   /** A rank that may fail has done so. */
   readonly onLost?: (rank: number, how: string) => void
-  /** No rank may fail, even if it calls `allowFailure()` or serves a pool. */
-  readonly needsAllRanks?: boolean
+  /** Whether the job goes on without a rank that fails. It overrules `allowFailure`, `pool` and `resume`. */
+  readonly mayRanksFail?: boolean
   readonly runs?: JobRuns
   /** Begins the launcher's own lines. @default 'zmpirun' */
   readonly speaker?: Speaker
@@ -354,7 +354,7 @@ export class Job {
         return
       }
       case 'expendable':
-        record.isExpendable = message.isExpendable && this.#request.needsAllRanks !== true
+        record.isExpendable = this.#request.mayRanksFail ?? message.isExpendable
         record.servesPool = message.servesPool === true
         return
       case 'backlog': {
@@ -474,7 +474,7 @@ export class Job {
     this.#request.log.info({ ...record.result() }, 'rank ended')
     const unsent = unsentOf(farewell, this.#records)
     // A resumed loop needs all ranks, also those that serve a pool in one of its steps.
-    if (record.isExpendable && this.#looks?.needs(rank) !== true) {
+    if (record.isExpendable && (this.#request.mayRanksFail ?? this.#looks?.needs(rank) !== true)) {
       if (!mayBeCrash(end)) return this.#onLost(record, end)
       // Its last lines may name the cause. The job must not end before it has reported the loss.
       const lost = within(TIME_TO_READ, record.output).then(() => this.#onLost(record, end))

@@ -33,7 +33,7 @@ import { addressOn } from './remote/addresses.ts'
 import { isStdinInheritable, isStdinReadable, receivesStdin } from './stdin.ts'
 
 /** Of a job that serves the program which has started it: the job does not keep the program alive. */
-export interface Servers extends Pick<JobRequest, 'onRequest' | 'onLost' | 'needsAllRanks' | 'replaced'> {
+export interface Servers extends Pick<JobRequest, 'onRequest' | 'onLost' | 'mayRanksFail' | 'replaced'> {
   /** @param directory the job's own, on this host */
   readonly onJob?: (
     job: Pick<Job, 'kill' | 'standstill'>,

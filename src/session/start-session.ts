@@ -73,7 +73,7 @@ export async function startSession(settings: SessionSettings = {}): Promise<Sess
       },
       onRequest,
       // Each call has a result from each rank.
-      needsAllRanks: true,
+      mayRanksFail: false,
     },
   ).then(
     ({ error }) => calls.ended(error ?? new MpiError('ERR_RANK_EXITED', 'the ranks of the session have ended')),

@@ -343,6 +343,7 @@ class RankPool {
       const job = this.#plan.start(
         {
           replaced,
+          mayRanksFail: true,
           onJob: (started, directory) => {
             for (const rank of numbers)
               ranks.set(

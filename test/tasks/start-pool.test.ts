@@ -137,6 +137,7 @@ describe('a pool that a program starts', function () {
     'says that the heap of a rank was full @more',
     'ends a detached process with the rank that has started it @more',
     'says why the job of a rank has failed @more',
+    'replaces a rank that dies after allowFailure(false) or in a resumed loop @more',
     'replaces a rank that crashes while Node waits for a read of a file @more',
     'gives a new rank the variables that the program has by then @more',
     'starts ranks more rarely while each crashes before its first task @more',

@@ -1,7 +1,7 @@
 // The tasks of serving.ts.
 import { appendFileSync, createReadStream, existsSync, readFile, writeFileSync } from 'node:fs'
 import { setTimeout as pause } from 'node:timers/promises'
-import { world } from 'zmpi'
+import { allowFailure, world } from 'zmpi'
 import { counter, lock, queue, sharedArray } from 'zmpi/shared'
 
 if (existsSync(process.env['REFUSING'] ?? '')) throw new RangeError('no database')
@@ -16,6 +16,14 @@ const kept: Buffer[] = []
 export const pid = (): number => process.pid
 export const pidLater = (): Promise<number> => pause(2, process.pid)
 export const abort = (): unknown => world.abort(3)
+export function exitAsNeeded(): never {
+  allowFailure(false)
+  process.exit(3)
+}
+export async function exitInLoop(directory: string): Promise<void> {
+  const { steps } = await (await import('zmpi/resume')).resume(() => ({}), { directory })
+  for await (const step of steps(2)) if (step === 1) process.exit(3)
+}
 export const pidFor = (_item: number): number => process.pid
 export const same = <T>(value: T): T => value
 export const sameLater = (value: unknown): Promise<unknown> => pause(2, value)

@@ -379,6 +379,22 @@ const rules: Record<string, () => Promise<void>> = {
     }
   },
 
+  async 'replaces a rank that dies after allowFailure(false) or in a resumed loop'() {
+    const directory = join(tmpdir(), 'state')
+    const death = { code: 'ERR_RANK_FAILED', message: /^rank \d exited with code 3 while it ran the task / }
+    const limit = { timeout: 20_000 }
+    await using two = await start({ ranks: 2, oversubscribe: true })
+    const other = two.tasks.wait(1000)
+    await rejects(two.tasks.exitAsNeeded.run([], limit), death)
+    await other
+    await until(() => two.state.ready === 2)
+    await using one = await start({ ranks: 1 })
+    await rejects(one.tasks.exitInLoop.run([directory], limit), death)
+    equal(await one.tasks.same(1), 1)
+    await one.close()
+    rmSync(directory, { recursive: true, force: true })
+  },
+
   async 'says why the job of a rank has failed'() {
     const pool = await start({ ranks: 2, oversubscribe: true })
     const message = /^rank \d .*\(rank \d aborted the job with code 3\) while it ran the task /
