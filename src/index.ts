@@ -51,6 +51,7 @@ export function wtime(): number {
  */
 export function allowFailure(isAllowed = true): void {
   session.endpoint()
+  session.isFailureAllowed = isAllowed
   session.say({ type: 'expendable', isExpendable: isAllowed }, false)
 }
 

@@ -26,6 +26,8 @@ import type { ProgramFacts, RankSession } from './session.ts'
 export class DeferredSession implements Process {
   readonly rank: number
   readonly contexts: ContextIds
+  /** The program's latest wish by `allowFailure`. */
+  isFailureAllowed = false
   #algorithms: Algorithms | undefined = undefined
   readonly #make: (facts: ProgramFacts) => RankSession
   readonly #facts: ProgramFacts = { names: new Map(), isServing: false, atLast: () => {}, onOrder: () => {} }

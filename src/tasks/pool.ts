@@ -167,7 +167,7 @@ async function serveBody(ranks: Communicator, tasks: Tasks): Promise<unknown> {
   } finally {
     refusal = undefined
     // This comes before any end: only then does zmpirun report an outcome that rank 0 has lost by process.exit.
-    allowFailure(false)
+    allowFailure(session.isFailureAllowed)
     await ranks.free()
   }
   // Rank 0 has ended in the body, so no rank has a result to go on with.

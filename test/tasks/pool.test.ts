@@ -131,6 +131,17 @@ describe('a pool', function () {
     expect((await zmpirun(['-n', '2', 'node', '--input-type=module', '-e', text])).code).to.equal(4)
   })
 
+  it('goes on without a rank that fails after the body if that had called allowFailure() before @more', async () => {
+    const text = `import { allowFailure, world } from 'zmpi'
+      import { pool } from 'zmpi/pool'
+      if (world.rank === 1) allowFailure()
+      await pool({ abs: Math.abs }, ({ abs }) => abs(1))
+      if (world.rank === 1) process.exit(4)
+      await world.receive(1).catch((error) => console.log(error.code))`
+    const job = await zmpirun(['-n', '2', '--no-label', 'node', '--input-type=module', '-e', text])
+    expect(job, job.stderr).to.include({ code: 0, stdout: 'ERR_RANK_FAILED\n' })
+  })
+
   for (const size of [1, 3]) {
     it(`refuses work after its body has ended, on ${size} @more`, async () => {
       const job = await zmpirun(['-n', String(size), '--no-label', '--strict', program('after-the-body.ts')])
