@@ -28,6 +28,8 @@ export class DeferredSession implements Process {
   readonly contexts: ContextIds
   /** The program's latest wish by `allowFailure`. */
   isFailureAllowed = false
+  /** A rank of `zmpi/session` outlasts the scripts that it runs, and those may end with `finalize()`. */
+  ignoresFinalize = false
   #algorithms: Algorithms | undefined = undefined
   readonly #make: (facts: ProgramFacts) => RankSession
   readonly #facts: ProgramFacts = { names: new Map(), isServing: false, atLast: () => {}, onOrder: () => {} }
@@ -124,7 +126,7 @@ export class DeferredSession implements Process {
   }
 
   finish(): Promise<void> {
-    return (this.#session ?? this.#begin()).finish()
+    return this.ignoresFinalize ? Promise.resolve() : (this.#session ?? this.#begin()).finish()
   }
 
   abort(code: number): never {

@@ -95,8 +95,7 @@ function isFreed(error: unknown): boolean {
 }
 
 async function outcomeOf({ work, values }: CallBody): Promise<Item> {
-  // A script that has become a function may end with finalize(). Each call ends its communication by itself.
-  const all = { ...tools, world, state, finalize: async (): Promise<void> => {} }
+  const all = { ...tools, world, state }
   try {
     return packNamed({ result: await makeFunction(work)(all, ...values) })
   } catch (error) {
@@ -120,6 +119,7 @@ function askForCall(file: Item['file']): Promise<NextCall> {
   return ask({ type: 'next', size, file, context, spare }, false) as Promise<NextCall>
 }
 
+session.ignoresFinalize = true
 preloadMessagePack()
 const forgetUncaught = onUncaught(rank, (reply) => session.tell({ type: 'uncaught', reply } satisfies RankRequest))
 // A function may have left operations that nobody awaits.

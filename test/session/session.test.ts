@@ -358,6 +358,8 @@ describe('a session', function () {
   it('goes on after finalize(), and says what replaces require() @more', async () => {
     ranks = await startSession(SETTINGS)
     await ranks.run(({ finalize }) => finalize())
+    // A script that is imported may end with it, too.
+    await ranks.run(async () => (await import('zmpi')).finalize())
     const error = await ranks.run(() => require('node:fs') as unknown).catch((reason: unknown) => reason)
     expect(String(error)).to.match(/require is not defined: .*await import/)
   })
