@@ -28,8 +28,8 @@ export class DeferredSession implements Process {
   readonly contexts: ContextIds
   /** The program's latest wish by `allowFailure`. */
   isFailureAllowed = false
-  /** A rank of `zmpi/session` outlasts the scripts that it runs, and those may end with `finalize()`. */
-  ignoresFinalize = false
+  /** This process is a rank of `zmpi/session`. */
+  runsFunctions = false
   #algorithms: Algorithms | undefined = undefined
   readonly #make: (facts: ProgramFacts) => RankSession
   readonly #facts: ProgramFacts = { names: new Map(), isServing: false, atLast: () => {}, onOrder: () => {} }
@@ -125,8 +125,9 @@ export class DeferredSession implements Process {
     return limitsOf(options)
   }
 
+  /** A rank of `zmpi/session` outlasts the scripts that it runs, although those may end with `finalize()`. */
   finish(): Promise<void> {
-    return this.ignoresFinalize ? Promise.resolve() : (this.#session ?? this.#begin()).finish()
+    return this.runsFunctions ? Promise.resolve() : (this.#session ?? this.#begin()).finish()
   }
 
   abort(code: number): never {

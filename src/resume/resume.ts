@@ -79,6 +79,13 @@ function checkOptions(options: Omit<ResumeOptions<object>, 'rows'> & { rows?: Ro
   const directory = place instanceof URL ? fileURLToPath(place) : place
   if (directory !== undefined && (typeof directory !== 'string' || directory === ''))
     throw refuse('directory', directory, 'a path')
+  // Their program is one of zmpi, so different loops would go on from each other's state.
+  if (directory === undefined && (session.runsFunctions || session.isServing))
+    throw refuse(
+      'directory',
+      directory,
+      'a path, because a session or a started pool has no program to name the state after',
+    )
   if (typeof every !== 'number' || !(every >= 0)) throw refuse('every', every, 'seconds, from 0 on')
   if (rows !== undefined && (typeof rows !== 'object' || rows === null || Symbol.iterator in rows))
     throw refuse('rows', rows, 'an object, as in { heat: 1 }')

@@ -119,7 +119,7 @@ function askForCall(file: Item['file']): Promise<NextCall> {
   return ask({ type: 'next', size, file, context, spare }, false) as Promise<NextCall>
 }
 
-session.ignoresFinalize = true
+session.runsFunctions = true
 preloadMessagePack()
 const forgetUncaught = onUncaught(rank, (reply) => session.tell({ type: 'uncaught', reply } satisfies RankRequest))
 // A function may have left operations that nobody awaits.

@@ -355,6 +355,12 @@ describe('a session', function () {
     expect(found).to.deep.equal(['first', 'first'])
   })
 
+  it('refuses resume without a directory, which all sessions would share @more', async () => {
+    ranks = await startSession({ ...SETTINGS, workingDirectory: tmpdir() })
+    const call = ranks.run(async () => void (await (await import('zmpi/resume')).resume(() => ({}))))
+    expect(await call.catch(String)).to.match(/^TypeError: .*directory is undefined; legal: a path, because /)
+  })
+
   it('goes on after finalize(), and says what replaces require() @more', async () => {
     ranks = await startSession(SETTINGS)
     await ranks.run(({ finalize }) => finalize())

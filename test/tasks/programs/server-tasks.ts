@@ -20,7 +20,7 @@ export function exitAsNeeded(): never {
   allowFailure(false)
   process.exit(3)
 }
-export async function exitInLoop(directory: string): Promise<void> {
+export async function exitInLoop(directory?: string): Promise<void> {
   const { steps } = await (await import('zmpi/resume')).resume(() => ({}), { directory })
   for await (const step of steps(2)) if (step === 1) process.exit(3)
 }

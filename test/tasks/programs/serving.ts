@@ -389,6 +389,8 @@ const rules: Record<string, () => Promise<void>> = {
     await other
     await until(() => two.state.ready === 2)
     await using one = await start({ ranks: 1 })
+    // The calls of all tasks would share the default directory.
+    await rejects(one.tasks.exitInLoop(), /directory is undefined; legal: a path/)
     await rejects(one.tasks.exitInLoop.run([directory], limit), death)
     equal(await one.tasks.same(1), 1)
     await one.close()
