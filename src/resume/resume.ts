@@ -79,7 +79,7 @@ function checkOptions(options: Omit<ResumeOptions<object>, 'rows'> & { rows?: Ro
   const directory = place instanceof URL ? fileURLToPath(place) : place
   if (directory !== undefined && (typeof directory !== 'string' || directory === ''))
     throw refuse('directory', directory, 'a path')
-  // Their program is one of zmpi, so different loops would go on from each other's state.
+  // The ranks of all sessions run one program of zmpi, and so do those of started pools. Different loops would share its directory.
   if (directory === undefined && (session.runsFunctions || session.isServing))
     throw refuse(
       'directory',
