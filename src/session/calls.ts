@@ -63,6 +63,7 @@ interface SessionCall {
   readonly reject: (error: unknown) => void
   /** By rank. */
   readonly outcomes: Map<number, Outcome>
+  hasUsedImported?: boolean
 }
 
 /** @param isUrgent this answer and all before it leave at once, not at the end of this turn of the event loop */
@@ -86,8 +87,8 @@ export class SessionCalls {
   /** The communicator of the next call. One of the ranks chooses its number. */
   #context = 0
   #spare = 0
-  /** A rank has used the imported `world` in the current call. After that call, this stays true only if it has failed. */
-  #hasUsedImported = false
+  /** The latest call that has ended has failed, and has used the imported `world`. */
+  #mustRenewImported = false
   #size = Infinity
   /** Set when the current call has failed on a rank. */
   #timer: NodeJS.Timeout | undefined
@@ -135,8 +136,7 @@ export class SessionCalls {
         return true
       case 'done':
         Object.assign(rank, { done: answer, place: undefined })
-        this.#hasUsedImported ||= request.hasUsedImported === true
-        this.#done(number, readOutcome(number, request.reply))
+        this.#done(number, readOutcome(number, request.reply), request.hasUsedImported === true)
         return true
       case 'watch':
         rank.watch = { answer, call: request.call }
@@ -176,8 +176,7 @@ export class SessionCalls {
     if (call === undefined) return
     this.#current = call
     this.#number++
-    const importedContext = this.#hasUsedImported ? this.#spare : undefined
-    this.#hasUsedImported = false
+    const importedContext = this.#mustRenewImported ? this.#spare : undefined
     for (const rank of ranks) {
       const { answer, file } = rank.next as NonNullable<SessionRank['next']>
       rank.next = undefined
@@ -188,15 +187,16 @@ export class SessionCalls {
     }
   }
 
-  #done(number: number, outcome: Outcome): void {
+  #done(number: number, outcome: Outcome, hasUsedImported: boolean): void {
     const call = this.#current as SessionCall
     call.outcomes.set(number, outcome)
+    call.hasUsedImported ||= hasUsedImported
     if ('thrown' in outcome) this.#timer ??= setWaitLimit(() => this.#giveUp(call), PATIENCE)
     const isOver = call.outcomes.size === this.#size
     if (isOver || this.#timer !== undefined) this.#tell()
     if (!isOver) return
     settle(call)
-    this.#hasUsedImported &&= this.#timer !== undefined
+    this.#mustRenewImported = call.hasUsedImported && this.#timer !== undefined
     clearTimeout(this.#timer)
     this.#timer = undefined
     this.#isStuck = false

@@ -15,12 +15,11 @@ import { preloadMessagePack } from '../wire/codec.ts'
 import { packNamed, type CallBody, type NextCall, type RankRequest } from './calls.ts'
 import { explainName, makeFunction, placeOfRun, prepareCompiler, type FunctionText } from './text.ts'
 
-const { world: everybody, ...tools } = zmpi
-const { rank, size } = everybody
 /** The `world` that modules import. Unlike that of a function, it outlasts a call. */
-const imported = everybody as RankCommunicator
+const imported = zmpi.world as RankCommunicator
+const { rank, size } = imported
 const state = {}
-let world = everybody
+let world = zmpi.world
 /** The latest calls that have begun and ended on this rank. */
 let [begun, ended] = [0, 0]
 /** The bytes of stdout and stderr at the end of the latest call. */
@@ -62,7 +61,7 @@ function endWaits(): void {
   }
 }
 
-/** A call such as `writeArray` that nobody awaits would wait for ever for the ranks on which it has ended. */
+/** Ends calls such as `writeArray` that a failed function has not awaited. The other ranks have left them, so they would wait for ever. */
 function endUnfinished(): void {
   for (const made of unfinished) made.then((own) => own.free()).catch(() => {})
 }
@@ -95,7 +94,7 @@ function isFreed(error: unknown): boolean {
 }
 
 async function outcomeOf({ work, values }: CallBody): Promise<Item> {
-  const all = { ...tools, world, state }
+  const all = { ...zmpi, world, state }
   try {
     return packNamed({ result: await makeFunction(work)(all, ...values) })
   } catch (error) {
@@ -144,7 +143,7 @@ for (let asked = askForCall(file); ;) {
     RankCommunicator.renew(imported, next.importedContext)
     spare = undefined
   }
-  // What earlier functions have begun goes on, even if this one fails.
+  // If this function fails, `endUnfinished` ends only the calls that this function has begun.
   unfinished.clear()
   begun = next.call
   forgetUncaught()
