@@ -16,7 +16,7 @@ const kept: Buffer[] = []
 export const pid = (): number => process.pid
 export const pidLater = (): Promise<number> => pause(2, process.pid)
 export const abort = (): unknown => world.abort(3)
-export function exitAsNeeded(): never {
+export function forbidFailureAndExit(): never {
   allowFailure(false)
   process.exit(3)
 }

@@ -384,9 +384,11 @@ const rules: Record<string, () => Promise<void>> = {
     const death = { code: 'ERR_RANK_FAILED', message: /^rank \d exited with code 3 while it ran the task / }
     const limit = { timeout: 20_000 }
     await using two = await start({ ranks: 2, oversubscribe: true })
-    const other = two.tasks.wait(1000)
-    await rejects(two.tasks.exitAsNeeded.run([], limit), death)
-    await other
+    const file = join(tmpdir(), 'go-on')
+    const other = two.tasks.waitFor(file)
+    await rejects(two.tasks.forbidFailureAndExit.run([], limit), death)
+    await Promise.all([other, two.tasks.touch(file)])
+    rmSync(file)
     await until(() => two.state.ready === 2)
     await using one = await start({ ranks: 1 })
     // The calls of all tasks would share the default directory.
