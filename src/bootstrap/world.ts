@@ -5,7 +5,7 @@
 import { parseAlgorithms, type Algorithms } from '../collectives/select.ts'
 import { checkOptions, limitsOf } from '../comm/arguments.ts'
 import type { Communicator } from '../comm/communicator.ts'
-import { ContextIds, Group, SELF, type Process } from '../comm/group.ts'
+import { ContextIds, Group, SELF, WORLD, type Process, type Registry } from '../comm/group.ts'
 import { RankCommunicator } from '../comm/rank-communicator.ts'
 import { readOr } from '../errors.ts'
 import type * as Recorder from '../insight/recorder.ts'
@@ -30,6 +30,7 @@ export class DeferredSession implements Process {
   isFailureAllowed = false
   /** This process is a rank of `zmpi/session`. */
   runsFunctions = false
+  registry: Registry | undefined = undefined
   #algorithms: Algorithms | undefined = undefined
   readonly #make: (facts: ProgramFacts) => RankSession
   readonly #facts: ProgramFacts = { names: new Map(), isServing: false, atLast: () => {}, onOrder: () => {} }
@@ -169,7 +170,7 @@ function createWorld(): { session: DeferredSession; world: Communicator; self: C
   const everybody = new Group(Array.from({ length: size }, (_, rank) => rank))
   return {
     session,
-    world: new RankCommunicator(session, everybody, 0, 'world'),
+    world: new RankCommunicator(session, everybody, WORLD, 'world'),
     self: new RankCommunicator(session, new Group([session.rank]), SELF, 'self'),
   }
 }

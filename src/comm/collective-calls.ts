@@ -35,7 +35,7 @@ import { checkOptions, checkRoot, limitsOf } from './arguments.ts'
 import { BoardSwitch, meet } from './board-switch.ts'
 import { CallHistory } from './call-history.ts'
 import type { CollectiveOptions } from './communicator.ts'
-import type { Context, Group } from './group.ts'
+import { WORLD, type Context, type Group } from './group.ts'
 import { hasParts, isPart } from './packing.ts'
 
 const copying = { allgather, allgatherInto, alltoall, alltoallInto, barrier, broadcast, broadcastInto }
@@ -51,8 +51,6 @@ function verbsByHosts(hosts: readonly number[], forced: Algorithms = {}): Verbs 
 
 type Verbs = typeof verbs
 type Verb<T> = (channel: Channel, ...rest: readonly unknown[]) => Promise<T>
-
-const WORLD = 0
 
 export class CollectiveCalls {
   readonly #context: Context

@@ -7,6 +7,7 @@ import { MpiError } from '../errors.ts'
 import type { Endpoint } from '../p2p/endpoint.ts'
 import { callFacts, type Scope } from '../p2p/operation.ts'
 import { PROC_NULL } from '../wire/types.ts'
+import type { Communicator } from './communicator.ts'
 
 /** An ordered set of processes: the numbering of a communicator. */
 export class Group {
@@ -35,7 +36,8 @@ export class Group {
   }
 }
 
-/** The context of `self`. `world` has 0 and 1. */
+/** The contexts of `world` and `self`. */
+export const WORLD = 0
 export const SELF = 2
 /** The contexts below this one are those of `world` and `self`. */
 export const PERMANENT = 4
@@ -83,14 +85,14 @@ export class Context extends Group implements Scope {
         communicator: this.name,
       })
     this.#endpoint = this.process.endpoint()
+    this.process.registry?.used.add(this)
     return this.#endpoint
   }
 
-  /** True if the communicator was used since the last call of this method, or was freed. */
-  takeUse(): boolean {
-    const isUsed = this.#endpoint !== undefined || this.#isFreed
+  /** Takes this context out of `used` of the Registry, until its next operation. */
+  forgetUse(): void {
     this.#endpoint = undefined
-    return isUsed
+    this.process.registry?.used.delete(this)
   }
 
   /** Ends the operations that wait. No other can be started. */
@@ -116,11 +118,19 @@ export class Context extends Group implements Scope {
   }
 }
 
+/** The communicators of a rank of a session. After a failed call, the session renews those that the call has used. */
+export interface Registry {
+  /** Those that the program has not freed, by their contexts. */
+  readonly communicators: Map<number, Communicator>
+  readonly used: Set<Context>
+}
+
 /** The process, as its communicators see it. */
 export interface Process {
   readonly rank: number
   endpoint(): Endpoint
   readonly contexts: ContextIds
+  readonly registry?: Registry | undefined
   /** A number for the host of each process, where that is known. Asked after `endpoint`. */
   readonly hosts?: readonly number[] | undefined
   /** The algorithms that the user forces. Asked after `endpoint`, too. */

@@ -72,19 +72,16 @@ export class RankCommunicator implements Communicator {
     // So `if (world.rank = 0)` throws. It would make every rank 0.
     const numbers = { rank: group.rankOf(process.rank), size: group.size }
     for (const [key, value] of Object.entries(numbers)) Object.defineProperty(this, key, { value, enumerable: true })
-  }
-
-  /** See `Context.takeUse`. */
-  static takeUse(communicator: RankCommunicator): boolean {
-    return communicator.#context.takeUse()
+    process.registry?.communicators.set(context, this)
   }
 
   /** Gives a communicator a new context. Its operations that wait end, and its earlier messages are dropped. */
   static renew(communicator: RankCommunicator, context: number): void {
     const old = communicator.#context
-    old.free()
+    freeContext(old)
     communicator.#context = new Context(old.process, old, context, old.name)
     communicator.#calls = undefined
+    old.process.registry?.communicators.set(context, communicator)
   }
 
   send(value: unknown, destination: number, options?: SendOptions): Promise<void> {
@@ -337,7 +334,7 @@ export class RankCommunicator implements Communicator {
 
   async free(): Promise<void> {
     if (this.#isPermanent) throw new TypeError(`${this.name} cannot be freed; it ends with the job`)
-    this.#context.free()
+    freeContext(this.#context)
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -491,4 +488,11 @@ export class RankCommunicator implements Communicator {
       })
     }
   }
+}
+
+/** Frees a context for good: no session renews it. */
+function freeContext(context: Context): void {
+  context.free()
+  context.forgetUse()
+  context.process.registry?.communicators.delete(context.id)
 }

@@ -8,26 +8,19 @@ import { placeOfRun, textOf, type FunctionText } from './text.ts'
 export type RankRequest =
   /**
    * Answered with the next call. It comes before `done`, so that call can begin at once, even if the program then computes. `file`: for
-   * large values. `context`: from one rank, the number of the call's communicator. `spare`: from one rank, another unused number.
+   * large values. `context`: from one rank, the number of the call's communicator.
    */
   | {
       readonly type: 'next'
       readonly size: number
       readonly file: Item['file']
       readonly context: number | undefined
-      readonly spare?: number | undefined
     }
   /**
    * The function has ended. Answered when no rank waits for this one any more: with false if all have ended it, with true if one has
-   * thrown. `printed`: all bytes that the rank has written to stdout and stderr, if they have grown. `hasUsedImported`: the rank has used
-   * the `world` that modules import, since the end of the function before.
+   * thrown. `printed`: all bytes that the rank has written to stdout and stderr, if they have grown.
    */
-  | {
-      readonly type: 'done'
-      readonly reply: Item
-      readonly printed?: number | undefined
-      readonly hasUsedImported?: boolean
-    }
+  | { readonly type: 'done'; readonly reply: Item; readonly printed?: number | undefined }
   /** Answered with the number of the next call that fails on a rank, later than this one. */
   | { readonly type: 'watch'; readonly call: number }
   /** The rank still runs a call that has failed. */
@@ -39,8 +32,8 @@ export interface NextCall extends Item {
   readonly call: number
   /** Of the communicator that the function gets. */
   readonly context: number
-  /** The new context of the `world` that modules import, if the old one may hold messages of a call that has failed. */
-  readonly importedContext: number | undefined
+  /** The call before this one has failed. */
+  readonly followsFailure: boolean
 }
 
 export interface CallBody {
@@ -63,7 +56,6 @@ interface SessionCall {
   readonly reject: (error: unknown) => void
   /** By rank. */
   readonly outcomes: Map<number, Outcome>
-  hasUsedImported?: boolean
 }
 
 /** @param isUrgent this answer and all before it leave at once, not at the end of this turn of the event loop */
@@ -86,9 +78,8 @@ export class SessionCalls {
   #number = 0
   /** The communicator of the next call. One of the ranks chooses its number. */
   #context = 0
-  #spare = 0
-  /** The latest call that has ended has failed, and has used the imported `world`. */
-  #mustRenewImported = false
+  /** The latest call that has ended has failed. */
+  #hasFailed = false
   #size = Infinity
   /** Set when the current call has failed on a rank. */
   #timer: NodeJS.Timeout | undefined
@@ -131,12 +122,11 @@ export class SessionCalls {
         rank.next = { answer, file: request.file }
         this.#size = request.size
         this.#context = request.context ?? this.#context
-        this.#spare = request.spare ?? this.#spare
         this.#begin()
         return true
       case 'done':
         Object.assign(rank, { done: answer, place: undefined })
-        this.#done(number, readOutcome(number, request.reply), request.hasUsedImported === true)
+        this.#done(number, readOutcome(number, request.reply))
         return true
       case 'watch':
         rank.watch = { answer, call: request.call }
@@ -176,27 +166,26 @@ export class SessionCalls {
     if (call === undefined) return
     this.#current = call
     this.#number++
-    const importedContext = this.#mustRenewImported ? this.#spare : undefined
+    const followsFailure = this.#hasFailed
     for (const rank of ranks) {
       const { answer, file } = rank.next as NonNullable<SessionRank['next']>
       rank.next = undefined
       answer(
-        { ...call.item, file, call: this.#number, context: this.#context, importedContext } satisfies NextCall,
+        { ...call.item, file, call: this.#number, context: this.#context, followsFailure } satisfies NextCall,
         rank === ranks.at(-1),
       )
     }
   }
 
-  #done(number: number, outcome: Outcome, hasUsedImported: boolean): void {
+  #done(number: number, outcome: Outcome): void {
     const call = this.#current as SessionCall
     call.outcomes.set(number, outcome)
-    call.hasUsedImported ||= hasUsedImported
     if ('thrown' in outcome) this.#timer ??= setWaitLimit(() => this.#giveUp(call), PATIENCE)
     const isOver = call.outcomes.size === this.#size
     if (isOver || this.#timer !== undefined) this.#tell()
     if (!isOver) return
     settle(call)
-    this.#mustRenewImported = call.hasUsedImported && this.#timer !== undefined
+    this.#hasFailed = this.#timer !== undefined
     clearTimeout(this.#timer)
     this.#timer = undefined
     this.#isStuck = false

@@ -1,7 +1,7 @@
 /** The program of a rank of a session: runs one function after the other, until the session ends. */
 import { snapshot } from '../bootstrap/blocked-detector.ts'
 import { session, worldOf } from '../bootstrap/world.ts'
-import { Context, SELF } from '../comm/group.ts'
+import { Context, SELF, WORLD, type Registry } from '../comm/group.ts'
 import { RankCommunicator } from '../comm/rank-communicator.ts'
 import { pause } from '../globals.ts'
 import * as zmpi from '../index.ts'
@@ -15,17 +15,15 @@ import { preloadMessagePack } from '../wire/codec.ts'
 import { packNamed, type CallBody, type NextCall, type RankRequest } from './calls.ts'
 import { explainName, makeFunction, placeOfRun, prepareCompiler, type FunctionText } from './text.ts'
 
-/** The `world` that modules import. Unlike that of a function, it outlasts a call. */
-const imported = zmpi.world as RankCommunicator
-const { rank, size } = imported
+const { rank, size } = zmpi.world
 const state = {}
+/** It begins with the `world` that modules import. Unlike that of a function, this one outlasts a call. */
+const registry: Registry = { communicators: new Map([[WORLD, zmpi.world]]), used: new Set() }
 let world = zmpi.world
 /** The latest calls that have begun and ended on this rank. */
 let [begun, ended] = [0, 0]
 /** The bytes of stdout and stderr at the end of the latest call. */
 let printed = 0
-/** Chosen by rank 0: the next context of the imported `world`. */
-let spare: number | undefined
 
 const ask = (request: RankRequest, isAwaited?: boolean) => session.ask(request, isAwaited)
 
@@ -64,6 +62,20 @@ function endWaits(): void {
 /** Ends calls such as `writeArray` that a failed function has not awaited. The other ranks have left them, so they would wait for ever. */
 function endUnfinished(): void {
   for (const made of unfinished) made.then((own) => own.free()).catch(() => {})
+}
+
+/**
+ * Gives a new context to each communicator that the failed call has used on any rank. The old one may hold messages of that call, or
+ * `endWaits` has freed it. Besides, the ranks may have made different numbers of its collectives.
+ */
+async function renewUsed(ranks: zmpi.Communicator): Promise<void> {
+  const { communicators, used } = registry
+  const own = [...used].flatMap(({ id }) => (communicators.has(id) ? [[id, session.contexts.choose()] as const] : []))
+  // If several ranks propose a new context, all take that of the last one.
+  for (const [old, context] of new Map((await ranks.allgather(own)).flat())) {
+    const communicator = communicators.get(old)
+    if (communicator instanceof RankCommunicator) RankCommunicator.renew(communicator, context)
+  }
 }
 
 function placeOfWait(): string {
@@ -114,11 +126,11 @@ function countPrinted(): number | undefined {
 function askForCall(file: Item['file']): Promise<NextCall> {
   // A rank has only its share of the numbers for communicators, so the ranks take turns.
   const context = ended % size === rank ? session.contexts.choose() : undefined
-  if (rank === 0) spare ??= session.contexts.choose()
-  return ask({ type: 'next', size, file, context, spare }, false) as Promise<NextCall>
+  return ask({ type: 'next', size, file, context }, false) as Promise<NextCall>
 }
 
 session.runsFunctions = true
+session.registry = registry
 preloadMessagePack()
 const forgetUncaught = onUncaught(rank, (reply) => session.tell({ type: 'uncaught', reply } satisfies RankRequest))
 // A function may have left operations that nobody awaits.
@@ -138,13 +150,12 @@ void watchOthers()
 for (let asked = askForCall(file); ;) {
   const next = await session.during(asked)
   const body = unpackItem(next) as CallBody
-  world = worldOf(next.context)
-  if (next.importedContext !== undefined) {
-    RankCommunicator.renew(imported, next.importedContext)
-    spare = undefined
-  }
-  // If this function fails, `endUnfinished` ends only the calls that this function has begun.
+  const own = worldOf(next.context)
+  if (next.followsFailure) await renewUsed(own)
+  // If this function fails, the session ends and renews only what this function has used.
+  for (const context of registry.used) context.forgetUse()
   unfinished.clear()
+  world = own
   begun = next.call
   forgetUncaught()
   const timer = watchFunction(begun, body.work)
@@ -154,12 +165,7 @@ for (let asked = askForCall(file); ;) {
   asked = askForCall(file)
   // This rank waits for the others, which may wait for it.
   const site = { stack: `\n    at ${body.work.file}:${body.work.line}:1` }
-  const done = ask({
-    type: 'done',
-    reply,
-    printed: countPrinted(),
-    hasUsedImported: RankCommunicator.takeUse(imported),
-  })
+  const done = ask({ type: 'done', reply, printed: countPrinted() })
   const hasFailed = await session.untilChanged('the end of run()', site, done)
   if (hasFailed === true) endUnfinished()
   await world.free()

@@ -14,8 +14,8 @@ interface Plan {
   /** Chooses the operation of each round. */
   readonly rounds: readonly number[]
   readonly length: number
-  /** The operations use the `world` of the call, a duplicate of it, or the one that modules import. */
-  readonly communicator: 'own' | 'duplicate' | 'imported'
+  /** The operations use the `world` of the call, a duplicate of it, the one that modules import, or one in `state`. */
+  readonly communicator: 'own' | 'duplicate' | 'imported' | 'kept'
   /** @param turns of the event loop, for which the rank takes part in that round before it throws. Undefined: it does not begin it */
   readonly failure: { readonly rank: number; readonly round: number; readonly turns: number | undefined } | undefined
 }
@@ -27,8 +27,8 @@ async function work({ world, Op, state }: Tools, plan: Plan): Promise<number> {
   const [zmpi, shared, files] = await Promise.all([import('zmpi'), import('zmpi/shared'), import('zmpi/files')])
   // After so many calls, the ranks use their board, until a call fails.
   for (let barriers = 0; call === 1 && barriers < 200; barriers++) await zmpi.world.barrier()
-  const ranks =
-    plan.communicator === 'duplicate' ? await world.duplicate() : plan.communicator === 'own' ? world : zmpi.world
+  const lasting = { own: world, imported: zmpi.world, kept: state['kept'] as typeof world }
+  const ranks = plan.communicator === 'duplicate' ? await world.duplicate() : lasting[plan.communicator]
   const { rank, size } = ranks
   const next = (rank + 1) % size
   // A message of another call would have other numbers.
@@ -95,6 +95,7 @@ const seed = Number(process.argv[2])
 const random = new Random(seed)
 const size = 3 + (seed % 3)
 const session = await startSession({ ranks: size, oversubscribe: true, ...SETTINGS[seed % SETTINGS.length] })
+await session.run(async ({ world, state }) => void (state['kept'] = await world.split(0)))
 let before: unknown
 for (let call = 1; call <= CALLS; call++) {
   const rounds = [random.word(), random.word(), random.word()]
@@ -103,7 +104,7 @@ for (let call = 1; call <= CALLS; call++) {
     call,
     rounds,
     length: random.pick([5, 5000, 200_000]),
-    communicator: call === 1 ? 'imported' : random.pick(['own', 'duplicate', 'imported'] as const),
+    communicator: call === 1 ? 'imported' : random.pick(['own', 'duplicate', 'imported', 'kept'] as const),
     failure: random.chance(0.8) ? { rank: random.below(size), round: random.below(rounds.length), turns } : undefined,
   }
   const results = session.run(work, plan)

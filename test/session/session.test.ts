@@ -128,7 +128,7 @@ describe('a session', function () {
       expect(ended).to.be.instanceOf(RangeError).and.include({ message: how, rank: 1 })
     }
 
-    // The state stays, and so do communicators on which nothing waited
+    // The state stays, and so do its communicators
     expect(await ranks.run(({ state, Op }) => state['grid'].allreduce(1, Op.sum) as number)).to.deep.equal([3, 3, 3])
     const sums = await ranks.run(({ world, Op, state }) => world.allreduce(state['array'][9] as number, Op.sum))
     expect(sums).to.deep.equal([7.5, 7.5, 7.5])
@@ -196,6 +196,38 @@ describe('a session', function () {
     expect(await ranks.run(async () => (await import('zmpi')).world.receive())).to.deep.equal([2, 0, 1])
     const freed = ranks.run(async () => (await import('zmpi')).world.free())
     expect(await freed.catch(String)).to.include('world cannot be freed')
+  })
+
+  it('renews the communicators in its state that a failed call has used, and no others @more', async () => {
+    const session = (ranks = await startSession(SETTINGS))
+    await session.run(async ({ world, state }) => {
+      state['grid'] = await world.cartesian([3], { periodic: true })
+      state['freed'] = await world.duplicate()
+      state['unused'] = await world.duplicate()
+      await state['unused'].send(world.rank, (world.rank + 1) % world.size)
+    })
+    for (const how of ['reduce', 'wait', 'flood']) {
+      const failed = session.run(async ({ world, state: { grid, freed }, Op }, what) => {
+        await freed.free()
+        if (what === 'flood') {
+          // These messages use up all credit that rank 0 gives to this rank.
+          for (let count = 0; count < 200 && world.rank > 0; count++) await grid.send(new Uint8Array(65_536), 0)
+          await world.barrier()
+        }
+        if (world.rank === 0) throw new RangeError(what)
+        await (what === 'wait' ? grid.barrier() : grid.reduce(100, Op.sum))
+      }, how)
+      expect(await failed.catch(String)).to.equal(`RangeError: ${how}`)
+      const [after] = await session.run(async ({ world, state: { grid }, Op }) => [
+        await grid.reduce(1, Op.sum),
+        await grid.exchange([world.rank, world.rank]),
+        await grid.sendReceive('new', (world.rank + 1) % world.size),
+      ])
+      expect(after).to.deep.equal([3, [2, 1], 'new'])
+    }
+    expect(await session.run(({ state }) => state['unused'].receive() as number)).to.deep.equal([2, 0, 1])
+    const freed = session.run(({ state }) => state['freed'].barrier() as unknown)
+    expect(await freed.catch((error: unknown) => error)).to.include({ code: 'ERR_FREED' })
   })
 
   it('ends a writeArray that a function has left behind by an error, so that the next one begins @more', async () => {
