@@ -104,6 +104,12 @@ function stateName(program: string, words: readonly string[], arrayIndex: string
   return `${ofCommand}${arrayIndex === undefined ? '' : `@${arrayIndex}`}.state`
 }
 
+/** A program of `node -e` has no file: its text is among Node's options. */
+function programText(path: string): Buffer {
+  const isGiven = process.execArgv.some((word) => /^(-e|-pe?|--eval|--print)(=|$)/.test(word))
+  return isGiven ? Buffer.from(process.execArgv.join('\0')) : readOr(Buffer.alloc(0), () => readFileSync(path))
+}
+
 /** Milliseconds after which `steps` lets the event loop turn. */
 const TURN = 20
 /** Milliseconds from which a step counts as slow. */
@@ -181,10 +187,10 @@ class ResumedLoop {
 
   async #find(ranks: Communicator): Promise<object | undefined> {
     const { directory: named, rows } = this.#options
-    const [, path = '', ...words] = process.argv
+    const [, path = 'node', ...words] = process.argv
     const index = arrayIndexOf(process.env) ?? queueIndexOf(process.env)
-    const own = resolvePath(stateName(path || 'node', words, index))
-    const program = [basename(path), readOr(0, () => crc32(readFileSync(path)))] as const
+    const own = resolvePath(stateName(path, words, index))
+    const program = [basename(path), crc32(programText(path))] as const
     const command: Command = { program, arguments: words }
     const all = await fromAllRanks(ranks, () => ({ named, own, index, command, run: randomBytes(4).toString('hex') }))
     const other = all.findIndex((rank) => rank.named !== all[0]?.named)

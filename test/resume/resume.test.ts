@@ -72,6 +72,23 @@ describe('a loop that goes on from saved state', () => {
     ])
   })
 
+  it('warns if a program of node -e goes on from the state of another one @more', () => {
+    const warningsOf = (step: number): string[] => {
+      const text = `import { resume } from '${import.meta.resolve('zmpi/resume')}'
+        const { state, steps } = await resume(() => ({ sum: 0 }))
+        const { sum } = state
+        for await (const _ of steps(Infinity)) if ((state.sum += ${step}) === sum + ${step}) process.kill(process.pid)`
+      const { stderr } = spawnSync(process.execPath, ['--input-type=module', '-e', text], { cwd, encoding: 'utf8' })
+      expect(stderr).to.include('the state is saved')
+      return stderr.match(/(?<=warning: ).*/g) ?? []
+    }
+    expect([1, 1, 1000].map(warningsOf)).to.deep.equal([
+      [],
+      [],
+      ['node is not the program that has saved this state, or has changed since'],
+    ])
+  })
+
   it('saves and ends after SIGUSR2, by which a scheduler warns of the end @more', async () => {
     const job = new Run(['-n', '2', RESUMED, 'Infinity', 'slow', '1000'], { cwd, timeout: 60_000 })
     await job.until(/step 10/)
