@@ -74,7 +74,9 @@ export interface LaunchResult {
  * const { exitCode, stdout } = await launch({ ranks: 4, program: 'ring.ts', timeout: 60 })
  */
 export async function launch(settings: LaunchSettings): Promise<LaunchResult> {
-  return run(settings, prepare(settings))
+  const prepared = prepare(settings)
+  warnOfIgnored('launch', settings)
+  return run(settings, prepared)
 }
 
 /** For `zmpi/session`. @internal */
@@ -166,7 +168,8 @@ async function run(settings: LaunchSettings, prepared: Prepared): Promise<Launch
     // The ranks may start later. Only process.env itself finds PATH in any spelling on Windows.
     const environment = isWindows ? process.env : { ...process.env }
     const request = { ...prepared, environment, targets, input, isEmbedded: true }
-    const insight = options.stats ? new (await import('./insight.ts')).Insight(request) : undefined
+    const isRecorded = options.stats && servers === undefined
+    const insight = isRecorded ? new (await import('./insight.ts')).Insight(request) : undefined
     const { exitCode, failure, lastLines, ranks } = await launchJob(insight?.request ?? request, (job) => {
       if (handleSignals) cleanUp.push(listenToSignals(job, (status) => process.exit(status)))
       signal.throwIfAborted()
@@ -356,4 +359,37 @@ export function checkGiven(settings: Partial<LaunchSettings>): void {
 
 function checkSetting(name: string, value: unknown, [legal, accepts]: SettingKind): void {
   if (!accepts(value)) throw refuse(name, value, legal)
+}
+
+const OF_ZMPIRUN = {
+  trace: 'only zmpirun has --trace',
+  watch: 'only zmpirun has --watch',
+  displayMap: 'only zmpirun has --display-map',
+  dryRun: 'it starts the ranks, and only zmpirun has --dry-run',
+  verbose: "write logLevel: 'info'",
+}
+const OF_ONE_JOB = {
+  ...OF_ZMPIRUN,
+  arguments: 'give the ranks their values by the setting environment',
+  signal: 'call close() when the signal is aborted',
+  stats: 'only launch and zmpirun have statistics',
+}
+
+/** Settings that a call does not have, although a user may expect them. Each has its advice. */
+const IGNORED = {
+  launch: OF_ZMPIRUN,
+  startPool: { ...OF_ONE_JOB, restarts: 'it always replaces a rank that dies, and retries runs its calls again' },
+  startSession: { ...OF_ONE_JOB, restarts: 'a session is over if a rank dies, so start a new one then' },
+}
+
+const warnings = new Set<string>()
+
+/** Warns once of each such setting. It is not refused, because a program may give one object to several calls. @internal */
+export function warnOfIgnored(call: keyof typeof IGNORED, settings: object): void {
+  for (const [name, advice] of Object.entries(IGNORED[call])) {
+    const warning = `${call} ignores ${name}; ${advice}`
+    if (!Reflect.get(settings, name) || warnings.has(warning)) continue
+    warnings.add(warning)
+    process.emitWarning(warning)
+  }
 }

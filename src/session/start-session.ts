@@ -47,8 +47,9 @@ export async function startSession(settings: SessionSettings = {}): Promise<Sess
   // The program may change its settings after the call.
   const given = { ...settings }
   const environment = { ...settings.environment }
-  const { checkGiven, launchServers } = await import('../launcher/index.ts')
+  const { checkGiven, launchServers, warnOfIgnored } = await import('../launcher/index.ts')
   checkGiven(given)
+  warnOfIgnored('startSession', given)
   preloadMessagePack()
   const calls = new SessionCalls()
   const closing = new AbortController()

@@ -79,8 +79,9 @@ export async function startPool<M>(module: URL | string, settings: PoolSettings 
   // The program may change its settings after the call.
   const given = withoutTimeout(launching)
   const job = jobSettings(file, given)
-  const { checkGiven, planPool } = await import('../launcher/index.ts')
+  const { checkGiven, planPool, warnOfIgnored } = await import('../launcher/index.ts')
   checkGiven(given)
+  warnOfIgnored('startPool', launching)
   preloadMessagePack()
   const plan = planPool(job)
   const pool = new RankPool(file, plan, { concurrency, tasksPerRank, memoryPerRank }, job.output === 'capture')

@@ -218,4 +218,23 @@ describe('launch', () => {
           .with.property('message')
           .that.includes(message)
     })
+
+  it('warns once of each setting that has no effect, as pools and sessions do @more', async () => {
+    const warnings: string[] = []
+    const listen = ({ message }: Error): number => warnings.push(message.replace(/;.*/, ''))
+    const settings = { ranks: 1, displayMap: true, watch: false, restarts: 2, signal: new AbortController().signal }
+    process.on('warning', listen)
+    try {
+      for (let times = 0; times < 2; times++) await launch({ program: 'true', ...settings })
+      await (await startPool(new URL('../tasks/programs/work.js', import.meta.url), settings)).close()
+      await (await startSession(settings)).close()
+    } finally {
+      process.off('warning', listen)
+    }
+    expect(warnings).to.deep.equal([
+      'launch ignores displayMap',
+      ...['displayMap', 'signal', 'restarts'].map((name) => `startPool ignores ${name}`),
+      ...['displayMap', 'signal', 'restarts'].map((name) => `startSession ignores ${name}`),
+    ])
+  })
 })
