@@ -1,10 +1,11 @@
-/** Finds the word that a misspelt one was meant to be, and the option that an unknown one was meant to be. */
+/** Finds the word that a misspelt one was meant to be, and the option that an unknown one was meant to be. Warns of options without effect. */
 import { isPromise } from './globals.ts'
 
 /** Names that other libraries and launchers have for options. */
 const FOREIGN_NAMES: Readonly<Record<string, string>> = {
   ranks: 'n np nprocs processes workers maxWorkers threads maxThreads',
   ranksPerHost: 'ppn',
+  gpusPerRank: 'gpus',
   hosts: 'nodes',
   queueLimit: 'maxQueue maxQueueSize',
   tasksPerRank: 'maxtasksperchild maxTasksPerChild',
@@ -13,6 +14,7 @@ const FOREIGN_NAMES: Readonly<Record<string, string>> = {
   concurrency: 'concurrentTasksPerWorker',
   periodic: 'periods periodicity',
   separator: 'sep delimiter',
+  header: 'skiprows skipRows skipLines fromLine from_line',
   every: 'interval period',
 }
 
@@ -69,6 +71,20 @@ export function checkSpelling(call: string, options: object, known: readonly str
     const meant = known.includes(name) ? undefined : misspeltOption(name, options, known)
     if (meant !== undefined) throw new TypeError(`${name} is no option of ${call}, options); did you mean ${meant}?`)
   }
+}
+
+/** Options that a call does not have, although a user may expect them. Each has the advice what to do instead. */
+export type MissingOptions = Readonly<Record<string, string>>
+
+/** Warns once of each such option, also under a name of another library. A program may give one object to several calls, so none is refused. */
+export function warnOfIgnored(call: string, options: object, missing: MissingOptions): void {
+  for (const [option, advice] of Object.entries(missing))
+    for (const name of [option, ...(FOREIGN_NAMES[option]?.split(' ') ?? [])]) {
+      const warning = `${call} ignores ${name}`
+      if (!Reflect.get(options, name) || warned.has(warning)) continue
+      warned.add(warning)
+      process.emitWarning(`${warning}; ${advice}`)
+    }
 }
 
 /** The known word nearest to `word`, or undefined when none is near: a third of its letters or more would change. */

@@ -53,6 +53,9 @@ export async function writeArray(
   checkCall('writeArray(path, block', options, ['start'], communicator)
   if (Reflect.get(options, 'shape') !== undefined && isTypedArray(block))
     throw new TypeError('shape is no option of writeArray; legal: writeArray(path, part(array, { shape }))')
+  // A warning would come when the old array is lost.
+  if (Reflect.get(options, 'append') === true || String(Reflect.get(options, 'flag')).startsWith('a'))
+    throw new TypeError('writeArray cannot append, it replaces its file; legal: another path for each array')
   const [start, earlier] = [copyOf(options.start), writes.get(communicator)]
   let end: (value: Promise<void> | undefined) => void = () => {}
   writes.set(communicator, new Promise((resolve) => (end = resolve)))

@@ -2,20 +2,30 @@
 import { session } from '../bootstrap/world.ts'
 import { refusal, withErrorName } from '../errors.ts'
 import { world, type Communicator } from '../index.ts'
-import { checkSpelling, isOptions } from '../nearest.ts'
+import { checkSpelling, isOptions, warnOfIgnored, type MissingOptions } from '../nearest.ts'
 import { together } from '../together.ts'
 
 /**
  * Refuses a communicator in place of the options, a misspelt option, and anything else in place of the communicator.
  * @param call its beginning, such as `rows(path`
+ * @param missing rank 0 warns of these options, and of limits
  */
-export function checkCall(call: string, options: object, known: readonly string[], communicator: unknown): void {
+export function checkCall(
+  call: string,
+  options: object,
+  known: readonly string[],
+  communicator: unknown,
+  missing?: MissingOptions,
+): void {
   if (!('allgather' in Object(communicator)))
     throw new TypeError(refusal('communicator', communicator, 'a communicator, such as world'))
   if (!isOptions(options)) throw new TypeError(refusal('options', options, `an object with ${known.join(', ')}`))
   if ('allgather' in options)
     throw new TypeError(`the options come before the communicator; legal: ${call}, {}, communicator)`)
   checkSpelling(call, options, known)
+  if ((communicator as Communicator).rank > 0) return
+  const advice = 'no call of zmpi/files can be given up, but a loop over a file may end by break'
+  warnOfIgnored(call.replace(/\(.*/, '()'), options, { timeout: advice, signal: advice, ...missing })
 }
 
 /** Calls `work` on all ranks, as `together` does. One rank alone needs no communication. @param name such as `lines` */

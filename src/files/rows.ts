@@ -9,6 +9,7 @@
 import { inspect } from 'node:util'
 import { refusal } from '../errors.ts'
 import { world, type Communicator } from '../index.ts'
+import type { MissingOptions } from '../nearest.ts'
 import { readTogether, type TextFile } from './lines.ts'
 import { checkCall } from './calls.ts'
 
@@ -23,6 +24,14 @@ export interface TableOptions<Name extends string = string> {
   encoding?: string | undefined
 }
 
+const ARE_TEXT = 'all values are text, so convert them by Number(value)'
+const IGNORED: MissingOptions = {
+  comment: 'name the line with the names by header, and remove other comments from the file',
+  quote: 'only " quotes a field',
+  cast: ARE_TEXT,
+  dynamicTyping: ARE_TEXT,
+}
+
 /**
  * This rank's share of the rows of a CSV file, as objects with the names of the header. The values are text. Every rank of the
  * communicator makes the same call. The loops need not run in step.
@@ -34,7 +43,7 @@ export function rows<Name extends string = string>(
   options: TableOptions<Name> = {},
   communicator: Communicator = world,
 ): AsyncIterableIterator<Record<Name, string>> {
-  checkCall('rows(path', options, ['header', 'columns', 'separator', 'encoding'], communicator)
+  checkCall('rows(path', options, ['header', 'columns', 'separator', 'encoding'], communicator, IGNORED)
   const layout = checkLayout(options)
   return readTogether(
     'rows',

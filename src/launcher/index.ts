@@ -6,7 +6,7 @@ import { PassThrough, Readable, Writable } from 'node:stream'
 import { fileURLToPath } from 'node:url'
 import { MpiError, refuse } from '../errors.ts'
 import type { Statistics } from '../insight/statistics.ts'
-import { misspeltOption } from '../nearest.ts'
+import { misspeltOption, warnOfIgnored, type MissingOptions } from '../nearest.ts'
 import { refuseBundle, refuseOtherRuntime, refuseSingleExecutable } from '../package.ts'
 import { isWindows } from '../protocol/windows.ts'
 import type { RankResult } from './ending.ts'
@@ -62,6 +62,22 @@ export interface LaunchResult {
   readonly statistics?: Statistics
 }
 
+const IGNORED_BY_LAUNCH: MissingOptions = {
+  trace: 'only zmpirun has --trace',
+  watch: 'only zmpirun has --watch',
+  displayMap: 'only zmpirun has --display-map',
+  dryRun: 'it starts the ranks, and only zmpirun has --dry-run',
+  verbose: "write logLevel: 'info'",
+}
+
+/** For pools and sessions. @internal */
+export const IGNORED_BY_SERVERS: MissingOptions = {
+  ...IGNORED_BY_LAUNCH,
+  arguments: 'give the ranks their values by the setting environment',
+  signal: 'call close() when the signal is aborted',
+  stats: 'only launch and zmpirun have statistics',
+}
+
 /**
  * Runs a job to its end. Several may run at once. No process-wide handler is installed unless `handleSignals` asks.
  *
@@ -75,7 +91,7 @@ export interface LaunchResult {
  */
 export async function launch(settings: LaunchSettings): Promise<LaunchResult> {
   const prepared = prepare(settings)
-  warnOfIgnored('launch', settings)
+  warnOfIgnored('launch', settings, IGNORED_BY_LAUNCH)
   return run(settings, prepared)
 }
 
@@ -359,37 +375,4 @@ export function checkGiven(settings: Partial<LaunchSettings>): void {
 
 function checkSetting(name: string, value: unknown, [legal, accepts]: SettingKind): void {
   if (!accepts(value)) throw refuse(name, value, legal)
-}
-
-const OF_ZMPIRUN = {
-  trace: 'only zmpirun has --trace',
-  watch: 'only zmpirun has --watch',
-  displayMap: 'only zmpirun has --display-map',
-  dryRun: 'it starts the ranks, and only zmpirun has --dry-run',
-  verbose: "write logLevel: 'info'",
-}
-const OF_ONE_JOB = {
-  ...OF_ZMPIRUN,
-  arguments: 'give the ranks their values by the setting environment',
-  signal: 'call close() when the signal is aborted',
-  stats: 'only launch and zmpirun have statistics',
-}
-
-/** Settings that a call does not have, although a user may expect them. Each has its advice. */
-const IGNORED = {
-  launch: OF_ZMPIRUN,
-  startPool: { ...OF_ONE_JOB, restarts: 'it always replaces a rank that dies, and retries runs its calls again' },
-  startSession: { ...OF_ONE_JOB, restarts: 'a session is over if a rank dies, so start a new one then' },
-}
-
-const warnings = new Set<string>()
-
-/** Warns once of each such setting. It is not refused, because a program may give one object to several calls. @internal */
-export function warnOfIgnored(call: keyof typeof IGNORED, settings: object): void {
-  for (const [name, advice] of Object.entries(IGNORED[call])) {
-    const warning = `${call} ignores ${name}; ${advice}`
-    if (!Reflect.get(settings, name) || warnings.has(warning)) continue
-    warnings.add(warning)
-    process.emitWarning(warning)
-  }
 }

@@ -7,6 +7,7 @@ import { MpiError } from '../errors.ts'
 import type { LaunchSettings } from '../launcher/index.ts'
 import type { Job } from '../launcher/job.ts'
 import type { Output } from '../launcher/output.ts'
+import { warnOfIgnored } from '../nearest.ts'
 import { ownFile } from '../package.ts'
 import { ranksText } from '../text.ts'
 import { LONG_WAIT, setWaitLimit, SLOW_START } from '../wait-limits.ts'
@@ -47,9 +48,9 @@ export async function startSession(settings: SessionSettings = {}): Promise<Sess
   // The program may change its settings after the call.
   const given = { ...settings }
   const environment = { ...settings.environment }
-  const { checkGiven, launchServers, warnOfIgnored } = await import('../launcher/index.ts')
+  const { checkGiven, launchServers, IGNORED_BY_SERVERS } = await import('../launcher/index.ts')
   checkGiven(given)
-  warnOfIgnored('startSession', given)
+  warnOfIgnored('startSession', given, { ...IGNORED_BY_SERVERS, restarts: 'if a rank dies, start a new session' })
   preloadMessagePack()
   const calls = new SessionCalls()
   const closing = new AbortController()

@@ -11,7 +11,7 @@ import { session } from '../bootstrap/world.ts'
 import { isDepartureError, readOr } from '../errors.ts'
 import { isPromise } from '../globals.ts'
 import { allowFailure, ANY_SOURCE, finalize, MpiError, PROC_NULL, world, type Communicator } from '../index.ts'
-import { isOptions } from '../nearest.ts'
+import { isOptions, warnOfIgnored, type MissingOptions } from '../nearest.ts'
 import type { StateRequest } from '../protocol/control.ts'
 import { quoteForShell } from '../text.ts'
 import { LONG_WAIT, onLongWait, setWaitLimit, within } from '../wait-limits.ts'
@@ -57,6 +57,16 @@ const PATIENCE = 500
 /** Milliseconds for which tasks wait for ranks before a terminal shows how to use all cores. */
 const ADVICE_TIME = 2000
 const FINALIZED = 'communication has ended while tasks of the pool ran; await all calls and maps before finalize()'
+const OF_START_POOL = 'only startPool has that setting'
+const OF_A_CALL = 'give it to a call or a map, as in work.run([…], options)'
+const IGNORED: MissingOptions = {
+  ranks: 'it uses the ranks of the job, so start them by zmpirun -n, or take startPool',
+  concurrency: OF_START_POOL,
+  tasksPerRank: OF_START_POOL,
+  memoryPerRank: OF_START_POOL,
+  timeout: OF_A_CALL,
+  signal: OF_A_CALL,
+}
 
 /** Why this rank can start no other pool now. */
 let refusal: string | undefined
@@ -91,6 +101,7 @@ export async function pool(
     throw new TypeError('the body is the third argument; legal: pool(tasks, body, options)')
   const options = typeof second !== 'function' ? second : isOptions(third) ? third : {}
   checkSettings(options, POOL_OPTIONS)
+  if (world.rank === 0) warnOfIgnored('pool()', options, IGNORED)
   if (refusal !== undefined) throw new Error(refusal)
   const names = Object.keys(tasks).join(', ')
   const ranks = await world.duplicate().catch((error: unknown) => {

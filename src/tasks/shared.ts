@@ -7,6 +7,7 @@ import { session } from '../bootstrap/world.ts'
 import { refusal } from '../errors.ts'
 import { pause } from '../globals.ts'
 import { MpiError, world, type Communicator } from '../index.ts'
+import { isOptions, warnOfIgnored } from '../nearest.ts'
 import { unboxed } from '../unboxed.ts'
 import { create, keeper, TURN } from './common-state.ts'
 import type { Changes } from './keeper.ts'
@@ -190,16 +191,9 @@ function warnOfOwnLock(name: string, acquired: Promise<unknown>): void {
 /** Bytes of all items in a queue beyond which `put` waits. */
 const MOST_BYTES = 100 * 1024 * 1024
 
-let hasWarnedOfLimits = false
-
 /** All other waits take limits, so a program may count on them here. */
-function warnOfLimits(limits: unknown): void {
-  const { timeout, signal } = Object(limits) as LockLimits
-  if (hasWarnedOfLimits || (timeout ?? signal) === undefined) return
-  hasWarnedOfLimits = true
-  process.emitWarning(
-    'take() of a queue ignores timeout and signal; next: to end the wait, let every rank call end(), or put an item that tells the taker to stop',
-  )
+function warnOfLimits(call: string, limits: unknown, advice: string): void {
+  if (isOptions(limits)) warnOfIgnored(`${call} of a queue`, limits, { timeout: advice, signal: advice })
 }
 
 /** Values that some ranks put and others take, each once, in the order in which they came. */
@@ -208,7 +202,8 @@ export async function queue<T>(communicator: Communicator = world): Promise<Queu
   let isEnded = false
   const take = () => change<Item | Copy | undefined>('take')
   return {
-    async put(item) {
+    async put(item, limits?: unknown) {
+      warnOfLimits('put()', limits, 'it waits only while the queue holds more than 100 MB')
       if (isEnded) throw new Error('this rank has called end() of the queue: it cannot put anything more')
       let now = await change<ReturnType<Changes['look']>>('put', encodeRecord(item))
       // One rank alone may put everything before it takes anything.
@@ -221,7 +216,7 @@ export async function queue<T>(communicator: Communicator = world): Promise<Queu
       clearTimeout(warning)
     },
     async take(limits?: unknown) {
-      if (limits !== undefined) warnOfLimits(limits)
+      warnOfLimits('take()', limits, 'to end the wait, let every rank call end(), or put an item that stops the taker')
       const item = await take()
       return item && (unpackItem(item) as T)
     },

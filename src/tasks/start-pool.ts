@@ -10,7 +10,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { MpiError, readOr, refusal, tryWrite } from '../errors.ts'
 import { LONGEST_DELAY } from '../globals.ts'
 import type { LaunchSettings, PoolJobs } from '../launcher/index.ts'
-import { isOptions } from '../nearest.ts'
+import { isOptions, warnOfIgnored } from '../nearest.ts'
 import { watchModule } from '../node-internals.ts'
 import { ownFile, version } from '../package.ts'
 import { ranksText } from '../text.ts'
@@ -77,11 +77,15 @@ export async function startPool<M>(module: URL | string, settings: PoolSettings 
   const file = fileOf(module)
   watchModule(pathToFileURL(file).href)
   // The program may change its settings after the call.
-  const given = withoutTimeout(launching)
+  const given = withoutLimits(launching)
   const job = jobSettings(file, given)
-  const { checkGiven, planPool, warnOfIgnored } = await import('../launcher/index.ts')
+  const { checkGiven, planPool, IGNORED_BY_SERVERS } = await import('../launcher/index.ts')
   checkGiven(given)
-  warnOfIgnored('startPool', launching)
+  warnOfIgnored('startPool', launching, {
+    ...IGNORED_BY_SERVERS,
+    restarts: 'it always replaces a rank that dies, and retries runs its calls again',
+    timeout: `limit a call: tasks.work.run([…], { timeout: ${Number(Reflect.get(launching, 'timeout')) * 1000} })`,
+  })
   preloadMessagePack()
   const plan = planPool(job)
   const pool = new RankPool(file, plan, { concurrency, tasksPerRank, memoryPerRank }, job.output === 'capture')
@@ -130,18 +134,11 @@ function fileOf(module: unknown): string {
   throw new Error(`module ${String(module)} not found: there is no file ${file}; ${advice}`)
 }
 
-let hasWarned = false
-
-/** `launch` ends its job after that time. No pool is meant to end so. */
-function withoutTimeout(settings: object): Partial<LaunchSettings> {
-  const legal = Object.entries(settings).filter(([name, value]) => value !== undefined && name !== 'signal')
-  const given = Object.fromEntries(legal)
-  const { timeout, ...others } = given as Partial<LaunchSettings>
-  if (timeout !== undefined && !hasWarned) {
-    hasWarned = true
-    process.emitWarning(`startPool ignores timeout; limit a call: tasks.work.run([…], { timeout: ${timeout * 1000} })`)
-  }
-  return others
+/** Either limit would end the jobs of the ranks, and the pool would start them again. */
+function withoutLimits(settings: object): Partial<LaunchSettings> {
+  const isLegal = ([name, value]: [string, unknown]): boolean =>
+    value !== undefined && name !== 'signal' && name !== 'timeout'
+  return Object.fromEntries(Object.entries(settings).filter(isLegal))
 }
 
 function jobSettings(file: string, settings: Partial<LaunchSettings>): LaunchSettings {

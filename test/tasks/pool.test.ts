@@ -123,6 +123,14 @@ describe('a pool', function () {
     expect([code, stdout]).to.deep.equal([0, 'gave up\n'])
   })
 
+  it('warns on one rank of options that only calls and started pools have @more', async () => {
+    const text = `import { pool } from 'zmpi/pool'
+      console.log(await pool({ one: () => 1 }, ({ one }) => one(), { maxWorkers: 4, timeout: 5, retries: 1 }))`
+    const { stdout, stderr } = await zmpirun(['-n', '2', '--no-label', 'node', '--input-type=module', '-e', text])
+    expect(stdout).to.equal('1\n1\n')
+    expect(stderr.match(/(?<=pool\(\) ignores )\w+/g)).to.deep.equal(['maxWorkers', 'timeout'])
+  })
+
   it('does not excuse a rank that fails after the body @more', async () => {
     const text = `import { world } from 'zmpi'
       import { pool } from 'zmpi/pool'

@@ -38,7 +38,7 @@ describe('shared state', function () {
       console.log(await items.take({ timeout: 5 }), await items.take({ timeout: 5 }), await items.take())`
     const { stdout, stderr } = await zmpirun(['-n', '1', '--no-label', 'node', '--input-type=module', '-e', text])
     expect(stdout).to.equal('1 2 3\n')
-    expect(stderr.match(/take\(\) of a queue ignores timeout and signal; next: /g)).to.have.lengthOf(1)
+    expect(stderr.match(/take\(\) of a queue ignores timeout; to end the wait/g)).to.have.lengthOf(1)
   })
 
   for (const size of [1, 2])

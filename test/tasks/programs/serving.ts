@@ -320,7 +320,10 @@ const rules: Record<string, () => Promise<void>> = {
     await (await start(settings)).close()
     await using pool = await start(settings)
     equal(await pool.tasks.wait(100), 100)
-    deepEqual(warnings, ['startPool ignores timeout; limit a call: tasks.work.run([…], { timeout: 50 })'])
+    deepEqual(warnings, [
+      'startPool ignores signal; call close() when the signal is aborted',
+      'startPool ignores timeout; limit a call: tasks.work.run([…], { timeout: 50 })',
+    ])
   },
 
   async 'tries again when the module did not load'() {

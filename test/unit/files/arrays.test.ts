@@ -171,6 +171,13 @@ describe('arrays in files', () => {
     expect(String(error)).to.include('part(array, { shape })')
   })
 
+  it('do not replace a file to which the program wants to append', async () => {
+    await writeArray(path, Int8Array.of(1))
+    for (const options of [{ append: true }, { flag: 'a' }])
+      expect(await writeArray(path, Int8Array.of(2), options as never).catch(String)).to.include('cannot append')
+    expect((await readArray(path)).array).to.deep.equal(Int8Array.of(1))
+  })
+
   for (const size of [1, 3])
     it(`are written in the order of the calls, with the options of that moment, on ${size}`, async () => {
       const calls = ranksOf(size).flatMap((rank) => {

@@ -244,6 +244,17 @@ describe('rows of a table', () => {
     })
   })
 
+  it('warn once of the options of other readers, and of limits', async () => {
+    writeFileSync(path, 'a\n1\n')
+    const warnings: string[] = []
+    const note = ({ message }: Error): void => void warnings.push(message.replace(/;.*/, ''))
+    process.on('warning', note)
+    const options = { skipRows: 1, cast: true, quote: undefined, timeout: 5, label: 'sales' } as never
+    for (let times = 0; times < 2; times++) for await (const row of rows(path, options)) expect(row).to.eql({ a: '1' })
+    process.off('warning', note)
+    expect(warnings).to.eql(['zmpi ignores the option skipRows', 'rows() ignores timeout', 'rows() ignores cast'])
+  })
+
   it('refuse wrong arguments at once', () => {
     const [rank] = jobs[0]?.ranks ?? []
     expect(() => rows(path, rank as never)).to.throw(TypeError, 'rows(path, {}, communicator)')
