@@ -75,19 +75,26 @@ export function sign(call: CollectiveCall, latest?: Signature): Signature {
   return new Signature(call)
 }
 
-/** This keeps no value of the caller. */
+/** This keeps no value and no operator of the caller. */
 export class Signature {
   /** Never 0, which stands for point to point. */
   readonly hash: number
-  readonly #call: Omit<CollectiveCall, 'value'>
+  readonly #call: Omit<CollectiveCall, 'value' | 'op'>
+  /** Held weakly if it is the program's own, because its closure may keep large data. */
+  readonly #op: AnyOp | WeakRef<AnyOp> | undefined
+  readonly #opText: string | undefined
+  readonly #agreed: Agreement
   readonly #isPlain: boolean
   /** `Float64Array`, `array`, `number`, …; the value's length where it is a typed array, else 0. */
   readonly #kind: string
   readonly #length: number
 
   constructor(call: CollectiveCall) {
-    const { value, ...rest } = call
+    const { value, op, ...rest } = call
     this.#call = rest
+    this.#op = op === undefined || isBuiltIn(op) ? op : new WeakRef(op)
+    this.#opText = op && describeOp(op)
+    this.#agreed = agreement(call)
     this.#isPlain = isPlainCall(call)
     this.#kind = kindOf(value)
     this.#length = isTypedArray(value) ? value.length : 0
@@ -97,22 +104,23 @@ export class Signature {
   /** True if such a call surely has this signature. Never true for calls with counts or other options. */
   isOf(operation: Operation, root: number | undefined, op: AnyOp | undefined, value: unknown): boolean {
     const own = this.#call
-    if (root !== own.root || op !== own.op || operation !== own.operation || !this.#isPlain) return false
+    if (root !== own.root || operation !== own.operation || !this.#isPlain) return false
+    if (op !== this.#op && !(op !== undefined && this.#op instanceof WeakRef && op === this.#op.deref())) return false
     if (value === undefined) return this.#kind === 'undefined'
     return kindOf(value) === this.#kind && (isTypedArray(value) ? value.length : 0) === this.#length
   }
 
   /** `allreduce(Float64Array of length 3, Op.sum)`. Made when asked for. */
   get text(): string {
-    const { operation, root, op, counts, width, ranks, grid, reportedCall } = this.#call
+    const { operation, root, counts, width, ranks, grid, reportedCall } = this.#call
     if (reportedCall !== undefined) return reportedCall
     const parts: string[] = []
-    const agreed = agreement(this.#call)
+    const agreed = this.#agreed
     if (agreed !== 'nothing' && this.#kind !== 'undefined') {
       const isArray = TYPE_CODES.has(this.#kind) || this.#kind === 'Buffer'
       parts.push(agreed === 'type and count' && isArray ? `${this.#kind} of length ${this.#length}` : this.#kind)
     }
-    if (op !== undefined) parts.push(describeOp(op))
+    if (this.#opText !== undefined) parts.push(this.#opText)
     if (root !== undefined) parts.push(`root ${root}`)
     if (counts !== undefined) parts.push(counts.length === 0 ? 'counts' : `counts ${counts.join(', ')}`)
     if (width !== undefined) parts.push(`width ${width}`)

@@ -96,10 +96,15 @@ export function vectorKernel(kernel: Kernel, like: TypedArray): Kernel {
   if (foldHere === undefined) return kernel
   const { buffer } = own
   const most = CHUNK / like.BYTES_PER_ELEMENT
+  // Later calls use this function again. It must not keep the program's array.
+  const model = viewLike(like, buffer, 0, 0)
   return (left, right, target) => {
     for (let at = 0; at < target.length; at += most) {
       const length = Math.min(most, target.length - at)
-      const operands = [viewLike(like, buffer, MIDDLE, length), viewLike(like, buffer, MIDDLE + CHUNK, length)] as const
+      const operands = [
+        viewLike(model, buffer, MIDDLE, length),
+        viewLike(model, buffer, MIDDLE + CHUNK, length),
+      ] as const
       assign(operands[0], slice(left, at, length))
       assign(operands[1], slice(right, at, length))
       foldHere(operands, operands[0])

@@ -72,7 +72,7 @@ export class CollectiveCalls {
     const { id, size, process } = context
     const endpoint = context.endpoint()
     this.#context = context
-    this.#history = new CallHistory(context, (error) => this.#break(error))
+    this.#history = new CallHistory(context, CollectiveCalls.#breakerOf(new WeakRef(this)))
     endpoint.disagreement.register(id + 1, this.#history)
     const { hosts = [] } = context
     const count = new Set(hosts).size
@@ -150,9 +150,7 @@ export class CollectiveCalls {
     }
     if (options?.signal?.aborted === true) return Promise.reject(context.aborted(operation, options.signal))
     const signature = this.#history.sign(call)
-    // Where the call may be given up, its line is asked for; deep in an algorithm the stack shows it no more.
-    const site =
-      endpoint.sites.capture(operation, context.id, 0) ?? (limits === undefined ? undefined : captureCallSite())
+    const site = endpoint.sites.capture(operation, context.id, 0)
     this.#history.add(this.#calls, signature, site)
     this.#boardSwitch?.begun(context.id + 1, this.#calls)
     const boardSwitch = group === context ? this.#boardSwitch : undefined
@@ -161,7 +159,8 @@ export class CollectiveCalls {
     channel.call = this.#calls
     channel.limits =
       limits?.timeout === undefined ? limits : { ...limits, deadline: performance.now() + limits.timeout }
-    channel.site = site
+    // Where the call may be given up, its line is asked for; deep in an algorithm the stack shows it no more.
+    channel.site = site ?? (limits === undefined ? undefined : captureCallSite())
     return channel
   }
 
@@ -192,6 +191,14 @@ export class CollectiveCalls {
     this.#boardSwitch?.board?.called(context, call)
     this.#calls = call === TAG_MAX ? 0 : call + 1
     return refuted === undefined ? result : rejectAfter(result, refuted)
+  }
+
+  /** The endpoint keeps the history until `free`. If the program forgets the communicator instead, the memory of its calls must go. */
+  static #breakerOf(calls: WeakRef<CollectiveCalls>): (error: MpiError) => void {
+    return (error) => {
+      const living = calls.deref()
+      if (living !== undefined) living.#break(error)
+    }
   }
 
   #break(error: MpiError): void {
@@ -322,6 +329,7 @@ class CollectiveChannel implements Channel, Round {
       this.site,
       mayChange,
     )
+    this.codec.release()
     return sent === undefined ? SENT : this.#watch(sent, this.call)
   }
 

@@ -121,7 +121,7 @@ export class Context extends Group implements Scope {
 /** The communicators of a rank of a session. After a failed call, the session renews those that the call has used. */
 export interface Registry {
   /** Those that the program has not freed, by their contexts. */
-  readonly communicators: Map<number, Communicator>
+  readonly communicators: Map<number, WeakRef<Communicator>>
   readonly used: Set<Context>
 }
 

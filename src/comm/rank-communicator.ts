@@ -72,7 +72,7 @@ export class RankCommunicator implements Communicator {
     // So `if (world.rank = 0)` throws. It would make every rank 0.
     const numbers = { rank: group.rankOf(process.rank), size: group.size }
     for (const [key, value] of Object.entries(numbers)) Object.defineProperty(this, key, { value, enumerable: true })
-    process.registry?.communicators.set(context, this)
+    process.registry?.communicators.set(context, new WeakRef(this))
   }
 
   /** Gives a communicator a new context. Its operations that wait end, and its earlier messages are dropped. */
@@ -81,7 +81,7 @@ export class RankCommunicator implements Communicator {
     freeContext(old)
     communicator.#context = new Context(old.process, old, context, old.name)
     communicator.#calls = undefined
-    old.process.registry?.communicators.set(context, communicator)
+    old.process.registry?.communicators.set(context, new WeakRef(communicator))
   }
 
   send(value: unknown, destination: number, options?: SendOptions): Promise<void> {

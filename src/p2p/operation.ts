@@ -1,7 +1,7 @@
 /** Operations as errors and reports describe them: communicator, other rank, tag, and the line of the program. */
 import { readFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
-import { MpiError, type MpiErrorCode, type MpiErrorFacts } from '../errors.ts'
+import { MpiError, readOr, type MpiErrorCode, type MpiErrorFacts } from '../errors.ts'
 import { NativePromise } from '../globals.ts'
 import { ownFile } from '../package.ts'
 import { fileNameOf, parseFrame, type StackFrame } from '../stacks.ts'
@@ -63,7 +63,7 @@ export interface Cause {
 
 export const FINALIZED: Cause = { code: 'ERR_FREED', text: 'was given up by finalize()' }
 
-/** A captured call stack. Reading it is expensive, so it is read only for an error text. */
+/** A captured call stack. Reading it is expensive, so it is mostly read only for an error text. */
 export interface CallSite {
   /** A string, unless the program has set `Error.prepareStackTrace`. */
   readonly stack?: unknown
@@ -113,9 +113,11 @@ export class NotedResult<T> extends NativePromise<T> {
   }
 }
 
-/** After so many captures in a row, a pause of so many milliseconds follows. */
-const IN_A_ROW = 8
-const PAUSE = 20
+/** At most so many sites are captured in a period of so many milliseconds. */
+const PER_PERIOD = 8
+const PERIOD = 20
+/** Bytes of a process from which on its sites are read. The first one may take 50 ms, for source maps, so a small process saves that. */
+const LARGE_PROCESS = 256 * 2 ** 20
 /** The number of kinds of calls of which the latest site is kept. */
 const KEPT = 64
 /** Size of the hash table for kinds of calls. A power of two. */
@@ -134,12 +136,17 @@ export class CallSites {
   readonly #results: NotedCall[] = []
   readonly #sends: { readonly destination: number; readonly tag: number; readonly site: CallSite }[] = []
   readonly #collectives: ReadonlyMap<number, CallMemory>
-  #left = IN_A_ROW
+  #left = PER_PERIOD
+  /** The sites of this period. */
+  readonly #recent: CallSite[] = []
   readonly #latest = new Map<string, CallSite>()
   /** Kinds of calls of which a site was captured. The first one of each kind always is. */
   readonly #isKnown = new Uint8Array(KINDS)
-  readonly #renew = (): void => {
-    this.#left = IN_A_ROW
+  /** Until a stack is read, V8 keeps `this` and the closure of each of its functions. So a site may keep large data of the program. */
+  readonly #endPeriod = (): void => {
+    this.#left = PER_PERIOD
+    const sites = this.#recent.splice(0)
+    if (readOr(0, () => process.memoryUsage.rss()) >= LARGE_PROCESS) sites.forEach(textOf)
   }
 
   /** @param collectives the calls of each communicator, by context */
@@ -149,13 +156,13 @@ export class CallSites {
 
   /** Notes a call. Returns what the program gets in place of the result. @param isNeeded whether this rank needs the result */
   note<T>(result: Promise<T>, operation: string, isNeeded = true): Promise<T> {
-    const call = { operation, site: captureCallSite(), isAwaited: !isNeeded }
+    const call = { operation, site: this.#add(captureCallSite()), isAwaited: !isNeeded }
     this.isNoting = this.#results.push(call) < NOTED
     return isNeeded ? new NotedResult(result, call) : result
   }
 
   noteSend(destination: number, tag: number): void {
-    this.isNotingSends = this.#sends.push({ destination, tag, site: captureCallSite() }) < NOTED
+    this.isNotingSends = this.#sends.push({ destination, tag, site: this.#add(captureCallSite()) }) < NOTED
   }
 
   /** The first messages that this rank has sent on `world`, with their lines. */
@@ -176,7 +183,7 @@ export class CallSites {
     })
   }
 
-  /** Captures the site of a call that repeats an earlier one, unless there is a pause. */
+  /** Captures the site of a call that repeats an earlier one, unless the period has had its sites. */
   again(operation: string, peer: number, tag: number): CallSite | undefined {
     return this.#left === 0 ? undefined : this.capture(operation, peer, tag)
   }
@@ -186,8 +193,8 @@ export class CallSites {
     const kind = kindOf(operation, peer, tag)
     if (this.#left === 0 && this.#isKnown[kind] === 1) return undefined
     this.#isKnown[kind] = 1
-    if (this.#left > 0 && --this.#left === 0) setTimeout(this.#renew, PAUSE).unref()
-    const site = captureCallSite()
+    if (this.#left > 0) this.#left--
+    const site = this.#add(captureCallSite())
     const like = `${operation} ${peer}`
     const key = `${like} ${tag}`
     if (this.#latest.size >= KEPT && !this.#latest.has(key)) this.#latest.clear()
@@ -205,6 +212,12 @@ export class CallSites {
     const peer = 'peer' in waiting ? waiting.peer.rank : waiting.source
     const like = `${operation} ${peer}`
     return likeTheOneBefore(this.#latest.get(`${like} ${tag}`) ?? this.#latest.get(like))
+  }
+
+  /** The first site begins a period. */
+  #add(site: CallSite): CallSite {
+    if (this.#recent.push(site) === 1) setTimeout(this.#endPeriod, PERIOD).unref()
+    return site
   }
 }
 

@@ -18,7 +18,7 @@ import { explainName, makeFunction, placeOfRun, prepareCompiler, type FunctionTe
 const { rank, size } = zmpi.world
 const state = {}
 /** It begins with the `world` that modules import. Unlike that of a function, this one outlasts a call. */
-const registry: Registry = { communicators: new Map([[WORLD, zmpi.world]]), used: new Set() }
+const registry: Registry = { communicators: new Map([[WORLD, new WeakRef(zmpi.world)]]), used: new Set() }
 let world = zmpi.world
 /** The latest calls that have begun and ended on this rank. */
 let [begun, ended] = [0, 0]
@@ -73,7 +73,7 @@ async function renewUsed(ranks: zmpi.Communicator): Promise<void> {
   const own = [...used].flatMap(({ id }) => (communicators.has(id) ? [[id, session.contexts.choose()] as const] : []))
   // If several ranks propose a new context, all take that of the last one.
   for (const [old, context] of new Map((await ranks.allgather(own)).flat())) {
-    const communicator = communicators.get(old)
+    const communicator = communicators.get(old)?.deref()
     if (communicator instanceof RankCommunicator) RankCommunicator.renew(communicator, context)
   }
 }

@@ -20,7 +20,7 @@ import { TreeEncoder } from './tree-encoder.ts'
 import { KEPT_BYTES, padded } from './tree.ts'
 import { byteLengthOf } from './types.ts'
 
-/** An encoded value. The next `encode` uses the object again. */
+/** An encoded value. The next `encode` may use the object again. */
 export interface Encoding {
   /** Its code, see wire/payload. */
   type: number
@@ -133,6 +133,11 @@ export class Codec {
     // It would go on with memory of that size.
     if (graph.length > FIRST_BYTES) packer.useBuffer(Buffer.allocUnsafeSlow(PACKER_BYTES))
     return this.#result(Code.graph, graph, true)
+  }
+
+  /** Forgets the latest value, which may be a short piece of a long array. */
+  release(): void {
+    this.#encoded.body = this.#numberBytes
   }
 
   /** For a call that sends several values, and must send none if one is refused. Throws as `encode` does. Returns what to send instead. */
@@ -254,9 +259,12 @@ export class Codec {
   }
 
   #result(type: number, body: ArrayBufferView, isLasting: boolean): Encoding {
+    const bytes = byteLengthOf(body)
+    // The object that is used again would keep the memory until the next value comes.
+    if (bytes > PACKET_BYTES) return { type, bytes, body, rest: NO_REST, isLasting }
     const encoded = this.#encoded
     encoded.type = type
-    encoded.bytes = byteLengthOf(body)
+    encoded.bytes = bytes
     encoded.body = body
     encoded.isLasting = isLasting
     return encoded

@@ -59,6 +59,12 @@ describe('bounds @more', function () {
     expectWithin(await repeated('communicators', 600, 3, 'auto'))
   })
 
+  it('hold for large data that the program has forgotten', async () => {
+    // Without a buffer, no copy of a message stays for later ones.
+    const words = ['-n', '2', '-x', 'ZMPI_BUFFER=0', 'node', '--expose-gc', program('forgotten.mjs')]
+    expect(await zmpirun(words, { timeout: 120_000 })).to.include({ code: 0, stdout: '' })
+  })
+
   it('D10 hold for memory, descriptors and files after many jobs', async () => {
     expectWithin(await jobs(10))
   })
