@@ -2,6 +2,7 @@
 import { constants, isUtf8 } from 'node:buffer'
 import { closeSync, existsSync, fstatSync, openSync, readSync, statSync } from 'node:fs'
 import { open, type FileHandle } from 'node:fs/promises'
+import { getHeapStatistics } from 'node:v8'
 import { crc32 } from 'node:zlib'
 import { refreshDirectoryOf } from '../directories.ts'
 import { show } from '../errors.ts'
@@ -47,10 +48,27 @@ export function lines(
       for await (const { text } of file.texts(from, to)) {
         const list = text.split(text.includes('\r') ? /\r?\n/ : '\n')
         if (text.endsWith('\n')) list.pop()
-        yield list
+        yield needsCopies() ? list.map(copyText) : list
       }
     },
   )
+}
+
+/**
+ * In V8, a part of a string keeps the whole string. So a program that keeps one line of each piece would keep the whole file. Copies
+ * prevent that, but take a third more time. So they are made only while a sixteenth of the heap's limit is in use.
+ */
+export function needsCopies(): boolean {
+  const { used_heap_size: used, heap_size_limit: limit } = getHeapStatistics()
+  return used > limit / 16
+}
+
+/** V8 copies parts up to this length by itself. */
+const COPIED_LENGTH = 12
+
+/** The same text in memory of its own, unless it is most of its piece. Before V8 slices a concatenation, it copies that into one string. */
+export function copyText(text: string): string {
+  return text.length <= COPIED_LENGTH || text.length >= PIECE ? text : ` ${text}`.slice(1)
 }
 
 /**

@@ -10,7 +10,7 @@ import { inspect } from 'node:util'
 import { refusal } from '../errors.ts'
 import { world, type Communicator } from '../index.ts'
 import type { MissingOptions } from '../nearest.ts'
-import { readTogether, type TextFile } from './lines.ts'
+import { copyText, needsCopies, readTogether, type TextFile } from './lines.ts'
 import { checkCall } from './calls.ts'
 
 export interface TableOptions<Name extends string = string> {
@@ -68,7 +68,9 @@ export function rows<Name extends string = string>(
       if (from === undefined) return
       const to = starts.find((start, other) => other > rank && start !== undefined) ?? file.size
       const { table } = parts[rank] as { readonly table: CsvTable }
-      yield* parsed<Record<Name, string>>(file, from, to, (text, isLast, list) => parseRows(text, isLast, table, list))
+      yield* parsed<Record<Name, string>>(file, from, to, (text, isLast, list) =>
+        parseRows(text, isLast, table, list, needsCopies()),
+      )
     },
   )
 }
@@ -266,6 +268,7 @@ const MOST_FAST_COLUMNS = 1020
 
 /**
  * Adds the rows of a text that begins with one to a list.
+ * @param makesCopies the values do not keep the text in memory
  * @returns where the first row begins that goes on after the text
  * @throws CsvError for the row after these
  */
@@ -274,6 +277,7 @@ export function parseRows(
   isLast: boolean,
   { columns, separators }: CsvTable,
   list: Record<string, string>[],
+  makesCopies = false,
 ): number {
   const isWide = columns.length > MOST_FAST_COLUMNS
   const template = Object.fromEntries(isWide ? [] : columns.map((name) => [name, '']))
@@ -291,6 +295,7 @@ export function parseRows(
         at,
       )
     }
+    for (let i = 0; makesCopies && i < values.length; i++) values[i] = copyText(values[i] as string)
     const row: Record<string, string> = isWide ? Object.create(null) : { ...template }
     for (let i = 0; i < values.length; i++) row[columns[i] as string] = values[i] as string
     if (isWide) Object.setPrototypeOf(row, Object.prototype)

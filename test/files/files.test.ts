@@ -1,4 +1,7 @@
 import { execFile } from 'node:child_process'
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
 import { expect } from 'chai'
@@ -15,6 +18,22 @@ describe('lines of a file', function () {
     it(`come once and whole, on ${size}${size === 2 ? '' : ' @more'}`, async () => {
       const { stdout, stderr, code } = await zmpirun(['-n', String(size), '--no-label', program], { timeout: 50_000 })
       expect([stderr, stdout, code]).to.deep.equal(['', 'read\n', 0])
+    })
+
+  for (const call of ['lines', 'rows'])
+    it(`do not keep a file in memory of which the program keeps a few ${call} @more`, async () => {
+      const directory = mkdtempSync(join(tmpdir(), 'zmpi-kept-'))
+      const path = join(directory, 'larger-than-the-heap.csv')
+      writeFileSync(path, Buffer.alloc(200e6, `${'x'.repeat(99)}\n`))
+      const text = `import { ${call} } from 'zmpi/files'
+        const kept = []
+        let count = 0
+        for await (const item of ${call}(process.argv[1], { columns: ['x'] })) if (count++ % 500 === 0) kept.push(item)
+        console.log(kept.filter((item) => (item.x ?? item) === 'x'.repeat(99)).length)`
+      const node = ['node', '--max-old-space-size=128', '--input-type=module', '-e', text, path]
+      const { stdout, code } = await zmpirun(['-n', '1', ...node], { timeout: 50_000 })
+      rmSync(directory, { recursive: true })
+      expect([stdout, code]).to.deep.equal(['4000\n', 0])
     })
 })
 
