@@ -75,14 +75,13 @@ export function sign(call: CollectiveCall, latest?: Signature): Signature {
   return new Signature(call)
 }
 
-/** This keeps no value and no operator of the caller. */
+/** This keeps no value of the caller. */
 export class Signature {
   /** Never 0, which stands for point to point. */
   readonly hash: number
   readonly #call: Omit<CollectiveCall, 'value' | 'op'>
-  /** Held weakly if it is the program's own, because its closure may keep large data. */
-  readonly #op: AnyOp | WeakRef<AnyOp> | undefined
-  readonly #opText: string | undefined
+  /** Of the program's own operator only the name counts. Its closure may keep large data. */
+  readonly #op: AnyOp | string | undefined
   readonly #agreed: Agreement
   readonly #isPlain: boolean
   /** `Float64Array`, `array`, `number`, …; the value's length where it is a typed array, else 0. */
@@ -92,8 +91,7 @@ export class Signature {
   constructor(call: CollectiveCall) {
     const { value, op, ...rest } = call
     this.#call = rest
-    this.#op = op === undefined || isBuiltIn(op) ? op : new WeakRef(op)
-    this.#opText = op && describeOp(op)
+    this.#op = op && identityOf(op)
     this.#agreed = agreement(call)
     this.#isPlain = isPlainCall(call)
     this.#kind = kindOf(value)
@@ -105,7 +103,7 @@ export class Signature {
   isOf(operation: Operation, root: number | undefined, op: AnyOp | undefined, value: unknown): boolean {
     const own = this.#call
     if (root !== own.root || operation !== own.operation || !this.#isPlain) return false
-    if (op !== this.#op && !(op !== undefined && this.#op instanceof WeakRef && op === this.#op.deref())) return false
+    if (op !== this.#op && !(typeof op === 'function' && identityOf(op) === this.#op)) return false
     if (value === undefined) return this.#kind === 'undefined'
     return kindOf(value) === this.#kind && (isTypedArray(value) ? value.length : 0) === this.#length
   }
@@ -113,14 +111,14 @@ export class Signature {
   /** `allreduce(Float64Array of length 3, Op.sum)`. Made when asked for. */
   get text(): string {
     const { operation, root, counts, width, ranks, grid, reportedCall } = this.#call
+    const [op, agreed] = [this.#op, this.#agreed]
     if (reportedCall !== undefined) return reportedCall
     const parts: string[] = []
-    const agreed = this.#agreed
     if (agreed !== 'nothing' && this.#kind !== 'undefined') {
       const isArray = TYPE_CODES.has(this.#kind) || this.#kind === 'Buffer'
       parts.push(agreed === 'type and count' && isArray ? `${this.#kind} of length ${this.#length}` : this.#kind)
     }
-    if (this.#opText !== undefined) parts.push(this.#opText)
+    if (op !== undefined) parts.push(typeof op === 'string' ? op : describeOp(op))
     if (root !== undefined) parts.push(`root ${root}`)
     if (counts !== undefined) parts.push(counts.length === 0 ? 'counts' : `counts ${counts.join(', ')}`)
     if (width !== undefined) parts.push(`width ${width}`)
@@ -128,6 +126,10 @@ export class Signature {
     if (grid !== undefined) parts.push(`[${grid.dimensions.join(', ')}]`, `periodic [${grid.periodic.join(', ')}]`)
     return `${operation}(${parts.join(', ')})`
   }
+}
+
+function identityOf(op: AnyOp): AnyOp | string {
+  return isBuiltIn(op) ? op : describeOp(op)
 }
 
 function isPlainCall({ counts, width, ranks, grid, reportedCall }: CollectiveCall): boolean {
