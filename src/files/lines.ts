@@ -330,6 +330,9 @@ function textFile(
   return { begin, size, encoding, pieces, countLines, errorAt, texts, share }
 }
 
+/** Closes the files of iterators that the program has dropped before their end. Node 25 and later throw if they collect an open file. */
+const dropped = new FinalizationRegistry<AsyncGenerator<unknown, void>>((lists) => void lists.return().catch(() => {}))
+
 /** Iterates over the elements of lists. An async generator would take twice as long for each of them. */
 class ListIterator<T> implements AsyncIterableIterator<T> {
   readonly #lists: AsyncGenerator<readonly T[], void>
@@ -340,6 +343,7 @@ class ListIterator<T> implements AsyncIterableIterator<T> {
 
   constructor(lists: AsyncGenerator<readonly T[], void>) {
     this.#lists = lists
+    dropped.register(this, lists)
   }
 
   [Symbol.asyncIterator](): this {

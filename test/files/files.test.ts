@@ -37,6 +37,21 @@ describe('lines of a file', function () {
     })
 })
 
+describe('lines of which the program takes only the first', () => {
+  it('close their file without a word of Node, when they are collected @more', async () => {
+    const text = `import { readdirSync } from 'node:fs'
+      import { lines } from 'zmpi/files'
+      const count = () => readdirSync('/dev/fd').length
+      for await (const line of lines('package.json')) break
+      const before = count()
+      await (async () => console.log((await lines('package.json').next()).value))()
+      while (count() > before) await new Promise((resolve) => setTimeout(resolve, 5, gc()))
+      await new Promise(setImmediate)`
+    const result = await zmpirun(['-n', '1', 'node', '--expose-gc', '--input-type=module', '-e', text])
+    expect(result).to.include({ code: 0, stdout: '{\n', stderr: '' })
+  })
+})
+
 describe('lines that only rank 0 reads', function () {
   this.timeout(60_000)
 
