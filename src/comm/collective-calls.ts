@@ -150,7 +150,9 @@ export class CollectiveCalls {
     }
     if (options?.signal?.aborted === true) return Promise.reject(context.aborted(operation, options.signal))
     const signature = this.#history.sign(call)
-    const site = endpoint.sites.capture(operation, context.id, 0)
+    // Where the call may be given up, its line is asked for; deep in an algorithm the stack shows it no more.
+    const { sites } = endpoint
+    const site = sites.capture(operation, context.id, 0) ?? (limits && sites.add(captureCallSite()))
     this.#history.add(this.#calls, signature, site)
     this.#boardSwitch?.begun(context.id + 1, this.#calls)
     const boardSwitch = group === context ? this.#boardSwitch : undefined
@@ -159,8 +161,7 @@ export class CollectiveCalls {
     channel.call = this.#calls
     channel.limits =
       limits?.timeout === undefined ? limits : { ...limits, deadline: performance.now() + limits.timeout }
-    // Where the call may be given up, its line is asked for; deep in an algorithm the stack shows it no more.
-    channel.site = site ?? (limits === undefined ? undefined : captureCallSite())
+    channel.site = site
     return channel
   }
 

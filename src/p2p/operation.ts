@@ -118,6 +118,8 @@ const PER_PERIOD = 8
 const PERIOD = 20
 /** Bytes of a process from which on its sites are read. The first one may take 50 ms, for source maps, so a small process saves that. */
 const LARGE_PROCESS = 256 * 2 ** 20
+/** Most sites that are read after a period, for 10 µs each. Calls that come more quickly leave no time to make large data. */
+const MOST_READ = 64
 /** The number of kinds of calls of which the latest site is kept. */
 const KEPT = 64
 /** Size of the hash table for kinds of calls. A power of two. */
@@ -156,13 +158,13 @@ export class CallSites {
 
   /** Notes a call. Returns what the program gets in place of the result. @param isNeeded whether this rank needs the result */
   note<T>(result: Promise<T>, operation: string, isNeeded = true): Promise<T> {
-    const call = { operation, site: this.#add(captureCallSite()), isAwaited: !isNeeded }
+    const call = { operation, site: this.add(captureCallSite()), isAwaited: !isNeeded }
     this.isNoting = this.#results.push(call) < NOTED
     return isNeeded ? new NotedResult(result, call) : result
   }
 
   noteSend(destination: number, tag: number): void {
-    this.isNotingSends = this.#sends.push({ destination, tag, site: this.#add(captureCallSite()) }) < NOTED
+    this.isNotingSends = this.#sends.push({ destination, tag, site: this.add(captureCallSite()) }) < NOTED
   }
 
   /** The first messages that this rank has sent on `world`, with their lines. */
@@ -194,7 +196,7 @@ export class CallSites {
     if (this.#left === 0 && this.#isKnown[kind] === 1) return undefined
     this.#isKnown[kind] = 1
     if (this.#left > 0) this.#left--
-    const site = this.#add(captureCallSite())
+    const site = this.add(captureCallSite())
     const like = `${operation} ${peer}`
     const key = `${like} ${tag}`
     if (this.#latest.size >= KEPT && !this.#latest.has(key)) this.#latest.clear()
@@ -214,9 +216,9 @@ export class CallSites {
     return likeTheOneBefore(this.#latest.get(`${like} ${tag}`) ?? this.#latest.get(like))
   }
 
-  /** The first site begins a period. */
-  #add(site: CallSite): CallSite {
-    if (this.#recent.push(site) === 1) setTimeout(this.#endPeriod, PERIOD).unref()
+  /** Takes a site that is kept after its call, to read it at the end of the period. The first site begins a period. */
+  add(site: CallSite): CallSite {
+    if (this.#recent.length < MOST_READ && this.#recent.push(site) === 1) setTimeout(this.#endPeriod, PERIOD).unref()
     return site
   }
 }

@@ -29,7 +29,7 @@ const CALLS = {
     },
   ],
   'a method': [40, () => new Model().step()],
-  'a method with a limit': [40, () => new Model().step({ timeout: 60_000 })],
+  'a method with a limit': [24, () => new Model().step({ timeout: 60_000 })],
   'a communicator that is not freed': [40, async () => (await world.duplicate()).allreduceInto(arrayOf(2), Op.sum)],
   'the latest message': [1, () => world.sendReceive(arrayOf(32), other, other)],
 }
