@@ -118,8 +118,8 @@ const PER_PERIOD = 8
 const PERIOD = 20
 /** Bytes of a process from which on its sites are read. The first one may take 50 ms, for source maps, so a small process saves that. */
 const LARGE_PROCESS = 256 * 2 ** 20
-/** Most sites that are read after a period, for 10 µs each. Calls that come more quickly leave no time to make large data. */
-const MOST_READ = 64
+/** Most sites that are read after a period, for some 10 µs each. Calls that come more quickly leave no time to make large data. */
+const MOST_READ = 32
 /** The number of kinds of calls of which the latest site is kept. */
 const KEPT = 64
 /** Size of the hash table for kinds of calls. A power of two. */

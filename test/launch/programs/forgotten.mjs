@@ -9,7 +9,7 @@ const other = 1 - world.rank
 globalThis.ballast = arrayOf(256).fill(1)
 
 class Model {
-  data = arrayOf(2)
+  data = arrayOf(4)
 
   async step(options) {
     await world.allreduce(1, Op.sum, options)
@@ -29,7 +29,7 @@ const CALLS = {
     },
   ],
   'a method': [40, () => new Model().step()],
-  'a method with a limit': [24, () => new Model().step({ timeout: 60_000 })],
+  'a method with a limit': [12, () => new Model().step({ timeout: 60_000 })],
   'a communicator that is not freed': [40, async () => (await world.duplicate()).allreduceInto(arrayOf(2), Op.sum)],
   'the latest message': [1, () => world.sendReceive(arrayOf(32), other, other)],
 }
