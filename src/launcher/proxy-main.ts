@@ -277,6 +277,8 @@ class CoordinatorRefusal extends Error {}
 /** The coordinator of another job was found. That of this job may still come. */
 class OtherJob extends Error {}
 
+const isKnownCause = (error: unknown): boolean => error instanceof UnknownHost || error instanceof OtherJob
+
 /** Tries all endpoints of the coordinator until one answers. Rejects if the coordinator refuses, or is not found in time. */
 async function approach(
   place: RankPlace,
@@ -287,7 +289,10 @@ async function approach(
 ): Promise<Member> {
   let limit: NodeJS.Timeout | undefined
   const over = new Promise<undefined>((resolve) => (limit = setWaitLimit(() => resolve(undefined), patience * 1000)))
+  let isOver = false
+  void over.then(() => (isOver = true))
   for (let delay = FIRST_PAUSE; ; delay = Math.min(2 * delay, LONGEST_PAUSE)) {
+    const earlier = obstacle
     try {
       const found = await Promise.race([rendezvous.find(), over])
       if (found === undefined) throw new Error('not all ranks have come')
@@ -298,12 +303,13 @@ async function approach(
       return member
     } catch (error) {
       if (error instanceof CoordinatorRefusal) throw error
-      obstacle = error
+      // An attempt that the time limit has cut short must not hide a cause that is known.
+      obstacle = isOver && isKnownCause(earlier) ? earlier : error
     }
     const reason = obstacle instanceof Error ? obstacle.message : String(obstacle)
     log.debug({ reason }, 'not found yet')
     if (await Promise.race([pause(delay).then(() => false), over.then(() => true)])) {
-      const causes = obstacle instanceof UnknownHost || obstacle instanceof OtherJob ? '' : `; ${CAUSES}`
+      const causes = isKnownCause(obstacle) ? '' : `; ${CAUSES}`
       throw new Error(`rank 0, where the ranks meet, was not reached within ${patience} s: ${reason}${causes}`)
     }
   }
