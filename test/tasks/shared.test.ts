@@ -31,14 +31,15 @@ describe('shared state', function () {
       expect([stderr, stdout, code]).to.deep.equal(['', 'shared\n', 0])
     })
 
-  it('warns once that take() of a queue has no limits @more', async () => {
+  it('warns once that take() and put() of a queue have no limits @more', async () => {
     const text = `import { queue } from 'zmpi/shared'
       const items = await queue()
-      for (const item of [1, 2, 3]) await items.put(item)
+      for (const item of [1, 2, 3]) await items.put(item, { signal: AbortSignal.abort() })
       console.log(await items.take({ timeout: 5 }), await items.take({ timeout: 5 }), await items.take())`
     const { stdout, stderr } = await zmpirun(['-n', '1', '--no-label', 'node', '--input-type=module', '-e', text])
     expect(stdout).to.equal('1 2 3\n')
     expect(stderr.match(/take\(\) of a queue ignores timeout; to end the wait/g)).to.have.lengthOf(1)
+    expect(stderr.match(/put\(\) of a queue ignores signal; /g)).to.have.lengthOf(1)
   })
 
   for (const size of [1, 2])
