@@ -1,10 +1,11 @@
-import { mkdtempSync, readFileSync, readdirSync, rmSync, utimesSync, writeFileSync } from 'node:fs'
+import { spawnSync } from 'node:child_process'
+import { closeSync, mkdtempSync, openSync, readFileSync, readdirSync, rmSync, utimesSync, writeFileSync } from 'node:fs'
 import { hostname, tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { PassThrough } from 'node:stream'
 import { setTimeout as pause } from 'node:timers/promises'
 import { expect } from 'chai'
-import { program, Run, zmpirun } from '../support/zmpirun.ts'
+import { program, Run, ZMPIRUN, zmpirun } from '../support/zmpirun.ts'
 
 const FLOOD = Array.from({ length: 100_000 }, (_, line) => `line ${line}\n`).join('')
 
@@ -168,5 +169,50 @@ describe('output of ranks', () => {
       .map((line) => JSON.parse(line) as { msg: string; command?: string[]; code?: number })
     expect(lines.find(({ msg }) => msg === 'rank started')?.command?.slice(1)).to.deep.equal(['hello'])
     expect(lines.find(({ msg }) => msg === 'rank ended')?.code).to.equal(0)
+  })
+})
+
+describe('a log that cannot be synced, as on a full disk of NFS @more', function () {
+  this.timeout(30_000)
+  /** Linux refuses to sync a file that was opened so. */
+  const O_PATH = 0o10000000
+  let directory = ''
+  beforeEach(() => (directory = mkdtempSync(join(tmpdir(), 'zo-'))))
+  afterEach(() => rmSync(directory, { recursive: true }))
+
+  function run(flags: number | string, ...words: string[]): { status: number | null; log: string } {
+    const path = join(directory, 'log')
+    writeFileSync(path, '')
+    const log = openSync(path, flags)
+    const { status } = spawnSync(process.execPath, words, {
+      stdio: ['ignore', 'ignore', log],
+      timeout: 20_000,
+      killSignal: 'SIGKILL',
+    })
+    closeSync(log)
+    return { status, log: readFileSync(path, 'utf8') }
+  }
+
+  it('lets zmpirun end', () => {
+    expect(run(O_PATH, ZMPIRUN, '-n', '1', 'true').status).to.equal(0)
+  })
+
+  for (const [when, status, ...steps] of [
+    ['it has closed stdin and stderr', 0, 'close'],
+    ['only the text of its uncaught error fails', 1, 'close at exit', 'throw'],
+  ] as const)
+    it(`lets a program end that has started ranks, if ${when}`, () => {
+      expect(run('w', program('unsynced-log.mjs'), ...steps).status).to.equal(status)
+    })
+
+  it('gets one warning', () => {
+    const { status, log } = run('w', program('unsynced-log.mjs'), 'fill stdout')
+    expect(status).to.equal(0)
+    expect(log).to.match(/^zmpi: the file of stdout may be incomplete: No space left on device; next: .*\n$/)
+  })
+
+  it('still gets the text of an uncaught error', () => {
+    const { status, log } = run('w', program('unsynced-log.mjs'), 'fill stdout', 'throw')
+    expect([status, log.includes('Error: thrown on purpose')], log).to.deep.equal([1, true])
   })
 })

@@ -12,7 +12,7 @@ import { setTimeout as pause } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 
 const ROOT = new URL('../../../', import.meta.url)
-const ZMPIRUN = fileURLToPath(new URL('bin/zmpirun.js', ROOT))
+export const ZMPIRUN = fileURLToPath(new URL('bin/zmpirun.js', ROOT))
 const MARK = 'ZMPI_TEST_RUN'
 /** Node prints this for a timer with an illegal delay, and for listeners that pile up. */
 const MISUSE = /\(node:\d+\) (?:Timeout\w+|MaxListenersExceeded)Warning: .*/
