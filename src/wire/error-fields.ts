@@ -8,6 +8,8 @@ const CLASSES = [Error, EvalError, RangeError, ReferenceError, SyntaxError, Type
 
 /** Programs tell errors apart by these properties, so they also travel if they are inherited or not enumerable. */
 export const KNOWN_KEYS: readonly string[] = ['message', 'stack', 'cause', 'errors', 'code']
+/** If a block and the disposal of its `using` both throw, these properties have the two errors. */
+const SUPPRESSED_KEYS = [...KNOWN_KEYS, 'error', 'suppressed']
 
 export interface ErrorFields {
   /** The index of its class. */
@@ -25,12 +27,12 @@ export function fieldsOf(error: Error): ErrorFields {
     0,
   )
   const fields: [string, unknown][] = []
-  for (const key of KNOWN_KEYS) {
+  const name: unknown = error.name
+  for (const key of name === 'SuppressedError' ? SUPPRESSED_KEYS : KNOWN_KEYS) {
     if (isEnumerable(error, key)) continue
     const value: unknown = Reflect.get(error, key)
     if ((value ?? '') !== '' || Object.hasOwn(error, key)) fields.push([key, value])
   }
-  const name: unknown = error.name
   if (name !== CLASSES[type]?.name && !isEnumerable(error, 'name')) fields.push(['name', name])
   const hidden = fields.length
   for (const key of Object.keys(error)) fields.push([key, Reflect.get(error, key)])

@@ -294,6 +294,17 @@ describe('Codec', () => {
           expect(Object.getOwnPropertyNames(carry(bare))).to.deep.equal([])
         })
 
+        it('both errors of a SuppressedError, which `using` throws', () => {
+          // Node 20 lacks the class. Neither property is enumerable.
+          const both = Object.defineProperties(new Error('suppressed'), {
+            name: { value: 'SuppressedError' },
+            error: { value: new TypeError('of dispose') },
+            suppressed: { value: new RangeError('of the block') },
+          })
+          expect(carry(both)).to.have.nested.property('error.message', 'of dispose')
+          expect(carry(both)).to.have.nested.property('suppressed.message', 'of the block')
+        })
+
         it('errors of other classes as their nearest class of the language, under their own name', () => {
           class ParseError extends SyntaxError {
             override name = 'ParseError'
