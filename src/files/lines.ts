@@ -165,6 +165,8 @@ async function lookAt(path: string | URL): Promise<Bounds> {
       inode,
       digest: digestOf(file, size),
     }
+  } catch (error) {
+    throw withPath(error, path)
   } finally {
     closeSync(file)
   }
@@ -204,7 +206,7 @@ async function openSame(path: string | URL, first: Bounds): Promise<FileHandle> 
     )
   } catch (error) {
     await file.close()
-    throw error
+    throw withPath(error, path)
   }
 }
 

@@ -1,5 +1,6 @@
-import { mkdtempSync, rmSync, truncateSync, writeFileSync } from 'node:fs'
+import fs, { mkdtempSync, rmSync, truncateSync, writeFileSync } from 'node:fs'
 import { appendFile, open } from 'node:fs/promises'
+import { syncBuiltinESMExports } from 'node:module'
 import { constants, tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect } from 'chai'
@@ -242,6 +243,27 @@ describe('rows of a table', () => {
         ofFiles.read = original
       }
     })
+
+    // Rank 0 looks at the file first. Then each rank opens it again.
+    for (const working of [0, 1])
+      it(`if the file system fails before their first line, after ${working} calls`, async () => {
+        writeFileSync(path, 'a line\n')
+        const original = fs.fstatSync
+        const failure = Object.assign(new Error('EIO: i/o error, fstat'), { errno: -constants.errno.EIO })
+        let calls = 0
+        const fstatSync = (file: number): fs.Stats => {
+          if (calls++ === working) throw failure
+          return original(file)
+        }
+        try {
+          Object.assign(fs, { fstatSync })
+          syncBuiltinESMExports()
+          expect(await joined(lines(path, (jobs[0] as TestJob).ranks[0]))).to.include(`i/o error, fstat '${path}'`)
+        } finally {
+          Object.assign(fs, { fstatSync: original })
+          syncBuiltinESMExports()
+        }
+      })
   })
 
   it('warn once of the options of other readers, and of limits', async () => {
