@@ -240,6 +240,7 @@ const REMEDIES: Readonly<
   'let every rank call $1(), or pass the communicator self as its last argument: then this rank has the whole file':
     /(?:^|\n)MpiError.*: (lines|rows|writeArray)\(\) .*: rank \d+ has (?:ended|exited with code 0)/,
   'bring the files of the state back, or start anew: $1': /resume: the state in .* is not whole: .* start anew: (.+)/,
+  'check the directory of the state on $1, then start the job again': /resume: rank \d+ on (\S+): /,
   'start it with -n $1': /resume: the state in .* start it with -n (\d+)/,
   'see why rank $1 has failed: this call needs it': /(?:^|\n)MpiError.* cannot complete: rank (\d+) has failed/,
   'let every rank call $1(): rank $2 has ended without it':

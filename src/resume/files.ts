@@ -12,7 +12,7 @@
  *
  * Numbers are little-endian.
  */
-import { closeSync, existsSync, fstatSync, openSync, readSync } from 'node:fs'
+import { closeSync, fstatSync, openSync, readSync } from 'node:fs'
 import { crc32 } from 'node:zlib'
 import { withErrorName } from '../errors.ts'
 import { TYPED_ARRAYS, type TypedArray } from '../wire/types.ts'
@@ -96,12 +96,11 @@ export function readStatePart(path: string, isKept: (name: string) => boolean = 
     let position = 0
     let sum = 0
     const read = (target: Uint8Array): void => {
-      for (let at = 0; at < target.length;) {
-        const length = readSync(file, target, at, Math.min(CHUNK, target.length - at), start + position)
-        if (length === 0) return
-        sum = crc32(target.subarray(at, at + length), sum)
-        at += length
-        position += length
+      for (let at = 0; at < target.length; at += CHUNK) {
+        const chunk = target.subarray(at, at + CHUNK)
+        if (!fill(file, chunk, start + position)) return
+        sum = crc32(chunk, sum)
+        position += chunk.length
       }
     }
     const content: Content['arrays'] = new Map()
@@ -130,21 +129,14 @@ export function readElements(
   length: number,
 ): TypedArray {
   const elements = createArray(type, length)
-  const bytes = new Uint8Array(elements.buffer)
-  const file = openSync(path, 'r')
-  try {
+  const isWhole = withFile(path, (file) => {
     const head = Buffer.alloc(HEAD)
-    readSync(file, head, 0, HEAD, 0)
+    if (!fill(file, head, 0)) return false
     const position = HEAD + head.readUInt32LE(12) + offset + first * elements.BYTES_PER_ELEMENT
-    for (let at = 0; at < bytes.length;) {
-      const read = readSync(file, bytes, at, bytes.length - at, position + at)
-      if (read === 0) throw new Error(`resume: ${path} has changed while the job read it; start the job again`)
-      at += read
-    }
-    return elements
-  } finally {
-    closeSync(file)
-  }
+    return fill(file, new Uint8Array(elements.buffer), position)
+  })
+  if (isWhole !== true) throw new Error(`resume: ${path} has changed while the job read it; start the job again`)
+  return elements
 }
 
 /** @param use gets the description, the start of the data, and its checksum */
@@ -152,12 +144,9 @@ function withPart<T>(
   path: string,
   use: (file: number, description: Description, start: number, checksum: number) => T | undefined,
 ): T | undefined {
-  // A network file system may list files that have been removed.
-  if (!existsSync(path)) return undefined
-  const file = openSync(path, 'r')
-  try {
+  return withFile(path, (file) => {
     const head = Buffer.alloc(HEAD)
-    if (readSync(file, head, 0, HEAD, 0) < HEAD || head.toString('latin1', 0, 8) !== MAGIC) return undefined
+    if (!fill(file, head, 0) || head.toString('latin1', 0, 8) !== MAGIC) return undefined
     const format = head.readUInt32LE(8)
     if (format > FORMAT)
       throw new Error(
@@ -166,15 +155,39 @@ function withPart<T>(
     const length = head.readUInt32LE(12)
     if (fstatSync(file).size !== head.readDoubleLE(16) || length > head.readDoubleLE(16)) return undefined
     const text = Buffer.alloc(length)
-    readSync(file, text, 0, length, HEAD)
-    if (crc32(text) !== head.readUInt32LE(24)) return undefined
+    if (!fill(file, text, HEAD) || crc32(text) !== head.readUInt32LE(24)) return undefined
     return use(file, JSON.parse(text.toString()) as Description, HEAD + length, head.readUInt32LE(DATA_CHECKSUM))
+  })
+}
+
+/** Returns undefined if there is no such file. Any other error throws, because the file may still be whole. */
+function withFile<T>(path: string, use: (file: number) => T): T | undefined {
+  try {
+    const file = openSync(path, 'r')
+    try {
+      return use(file)
+    } finally {
+      closeSync(file)
+    }
   } catch (error) {
+    const { code, syscall, message } = withErrorName(error)
+    // A network file system may list files that have been removed.
+    if (code === 'ENOENT') return undefined
+    if (syscall === undefined) throw error
+    const advice = '; if another host has saved since, this one may still list old files: start the job again later'
     // The errors of an open file do not have its name.
-    if ((error as NodeJS.ErrnoException).syscall === undefined) throw error
-    const advice = 'if another host has saved since, this one may still list old files: start the job again later'
-    throw new Error(`cannot read ${path}: ${withErrorName(error).message}; ${advice}`, { cause: error })
-  } finally {
-    closeSync(file)
+    throw new Error(`cannot read ${path}: ${message}${code === 'EIO' || code === 'ESTALE' ? advice : ''}`, {
+      cause: error,
+    })
   }
+}
+
+/** Fills all of `bytes` from this position of a file. Returns false if the file ends before. */
+function fill(file: number, bytes: Uint8Array, position: number): boolean {
+  for (let at = 0; at < bytes.length;) {
+    const length = readSync(file, bytes, at, bytes.length - at, position + at)
+    if (length === 0) return false
+    at += length
+  }
+  return true
 }

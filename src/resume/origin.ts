@@ -1,8 +1,9 @@
 /** The start of a run: all ranks agree on the saved version from which the job goes on, and each gets its part of it. */
 import { readdirSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { withErrorName } from '../errors.ts'
 import { pause } from '../globals.ts'
-import { world, type Communicator } from '../index.ts'
+import { hostName, world, type Communicator } from '../index.ts'
 import type { SavingOrder } from '../protocol/saving.ts'
 import { counted, quoteForShell } from '../text.ts'
 import { Dealing } from './dealing.ts'
@@ -38,18 +39,28 @@ export class HopelessError extends Error {
   }
 }
 
-/** Runs `find` on every rank. All get all results, by rank, or a HopelessError if `find` has thrown on any of them. */
+/** The message of an error of the system. One host may have such an error alone. */
+const OF_SYSTEM = /\bE[A-Z]+: /
+/** A network file system gives these errors while its server is away, or after it has come back. */
+const TRANSIENT = /\b(EIO|ESTALE|ETIMEDOUT|ENOTCONN|ECONNABORTED|EHOSTDOWN|ESHUTDOWN|EAGAIN|EINTR): /
+
+/**
+ * Runs `find` on every rank. All get all results, by rank, or an error if `find` has thrown on any of them. That is a HopelessError, unless
+ * a restart may help.
+ */
 export async function fromAllRanks<T>(ranks: Communicator, find: () => T): Promise<T[]> {
   let own: { readonly found?: T; readonly problem?: string }
   try {
     own = { found: find() }
   } catch (error) {
-    own = { problem: (error as Error).message }
+    const { message } = withErrorName(error)
+    own = { problem: OF_SYSTEM.test(message) ? `rank ${world.rank} on ${hostName()}: ${message}` : message }
   }
   const concatenate = (one: (typeof own)[], other: typeof one): typeof one => [...one, ...other]
   const all = await ranks.allreduce([own], concatenate)
   const { problem } = all.find((each) => each.problem !== undefined) ?? {}
-  if (problem !== undefined) throw new HopelessError(problem)
+  if (problem !== undefined)
+    throw TRANSIENT.test(problem) ? new Error(`resume: ${problem}`) : new HopelessError(problem)
   return all.map(({ found }) => found as T)
 }
 

@@ -95,7 +95,9 @@ export class Storage {
   /** Resolves when all is on disk. This run ends on purpose, so it says nothing about the version that it has begun from. */
   async end(): Promise<void> {
     await this.#thread.idle
-    if (this.#note !== undefined) rmSync(this.#note, { force: true })
+    const note = this.#note
+    // A note that stays counts as one failure of that version, which is no reason to fail now.
+    if (note !== undefined) readOr(undefined, () => rmSync(note))
   }
 
   /** Copies the state before it returns. Resolves when the copy is on disk, or could not be written. Throws if a value cannot be saved. */

@@ -92,7 +92,7 @@ function syncDirectory(directory: string): void {
   // Windows and some network file systems cannot do that.
   readOr(undefined, () => {
     const file = openSync(directory, 'r')
-    fsyncSync(file)
+    readOr(undefined, () => fsyncSync(file))
     closeSync(file)
   })
 }

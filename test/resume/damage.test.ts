@@ -1,6 +1,6 @@
 /** A job whose saved state is damaged, cannot be saved, or is not all that a restart needs. */
 import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync, truncateSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { hostname, tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect } from 'chai'
 import { program, zmpirun, type RunResult } from '../support/zmpirun.ts'
@@ -83,6 +83,52 @@ describe('a saved state @more', function () {
       const { code, stderr } = await run(2)
       expect(code).to.equal(1)
       expect(stderr).to.include('is not whole: 2-*.part missing or damaged')
+    })
+  })
+
+  describe('on a file system that fails once', () => {
+    const faulty = (fault: string): object => ({
+      NODE_OPTIONS: `--require=${JSON.stringify(program('faulty-disk.cjs'))}`,
+      FAULT: fault,
+      FAULT_SEEN: join(directory, 'seen'),
+    })
+    beforeEach(() => cpSync(join(cwd, 'saved'), directory, { recursive: true }))
+
+    for (const fault of ['openSync .part EIO', 'readSync .part ESTALE', 'readdirSync state EIO', 'writeFile lock EIO'])
+      it(`goes on from its newest version after a restart: ${fault}`, async () => {
+        const job = await run(2, ['--restarts', '1', ...WORDS], faulty(fault))
+        expect(job.stderr).to.match(/restart 1 of 1\n.*goes on from step 120;/)
+        expect(resultOf(job)).to.equal(undisturbed)
+      })
+
+    it('names the rank and the host that have no right to it, and is not tried again', async () => {
+      const { code, stderr } = await run(2, ['--restarts', '1', ...WORDS], faulty('openSync -1.part EACCES'))
+      expect(code).to.equal(1)
+      expect(stderr).to.include(`resume: rank 1 on ${hostname()}: cannot read ${directory}`)
+      expect(stderr).to.include(`next: check the directory of the state on ${hostname()}`).and.not.include('restart 1')
+    })
+
+    it('is not taken for a damaged one if reads return less than they were asked for', async () => {
+      const job = await run(3, WORDS, faulty('readSync .part short'))
+      expect([warningsOf(job), resultOf(job)], job.stderr).to.deep.equal([[], undisturbed])
+    })
+
+    it('ends with the status of its signal if a note cannot be removed', async () => {
+      const text = `const { steps } = await resume(() => ({}), { directory })
+        for await (const step of steps(Infinity)) if (step === 120) process.kill(process.pid, 'SIGTERM')`
+      const { code, stderr } = await runText(text, faulty('rmSync .begun EIO'))
+      expect(code, stderr).to.equal(143)
+      expect(stderr).to.not.include('EIO')
+    })
+
+    it('keeps no descriptor if its directory cannot be synced', async () => {
+      const text = `import { execSync } from 'node:child_process'
+        const { steps } = await resume(() => ({}), { directory })
+        for await (const step of steps(121));
+        console.log(String(execSync('ls -l /proc/' + process.pid + '/fd')))`
+      const { code, stdout } = await runText(text, faulty('fsyncSync state EINVAL'))
+      expect([code, readdirSync(directory).includes('seen')]).to.deep.equal([0, true])
+      expect(stdout).to.include('pipe').and.not.include(directory)
     })
   })
 
