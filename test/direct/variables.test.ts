@@ -184,6 +184,15 @@ describe('ranks that know each other by variables @more', function () {
     expect(second?.stderr).to.include('within 6 s: another job meets there; give each job its own ZMPI_RENDEZVOUS (')
   })
 
+  it('name that other job also if their time for the start ends while it does not answer', async () => {
+    const directory = mkdtempSync(join(tmpdir(), 'zt-'))
+    const [ended] = await together(
+      [[process.execPath, program('silent-job.mjs'), ...RING]],
+      [{ OMPI_COMM_WORLD_SIZE: '2', ZMPI_RENDEZVOUS: join(directory, 'meeting') }],
+    ).finally(() => rmSync(directory, { recursive: true }))
+    expect(ended?.stdout, ended?.stderr).to.include('within 4 s: another job meets there')
+  })
+
   it('meet under srun if the step of another job has their port', async () => {
     const step = { SLURM_STEP_NUM_TASKS: '3', SLURM_STEP_NODELIST: 'localhost', ...SECRET }
     // The port follows from the sum of both numbers, and lies above those that the system hands out. If it is taken, that serves as well.
