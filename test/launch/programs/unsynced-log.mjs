@@ -1,8 +1,7 @@
 // A server whose log cannot be synced at its end. For a closed descriptor, the sync fails as it does on a full disk of NFS.
 import { closeSync } from 'node:fs'
 import koffi from 'koffi'
-import { launch } from 'zmpi/launch'
-import { counter } from 'zmpi/shared'
+import { startPool } from 'zmpi/pool'
 
 /** From now on, Linux answers ENOSPC to this thread's fsync of stdout. */
 function fillStdout() {
@@ -19,12 +18,16 @@ function fillStdout() {
   prctl(SET_SECCOMP, FILTER, BigUint64Array.of(6n, koffi.address(filter)), 0, 0)
 }
 
-// Each of them has a copy of the module that loads koffi.
-await launch({ ranks: 1, program: 'true' })
-await counter()
+// The pool and its launcher each have a copy of the module that loads koffi.
+const pool = await startPool(new URL('../../tasks/programs/common.cjs', import.meta.url), { ranks: 1 })
+await pool.close()
 
 for (const step of process.argv.slice(2)) {
-  if (step === 'close') for (const descriptor of [0, 2]) closeSync(descriptor)
+  if (step === 'close') {
+    for (const descriptor of [0, 2]) closeSync(descriptor)
+    // Node aborts if one of its own files gets such a number.
+    process.exit(0)
+  }
   if (step === 'close at exit') process.on('exit', () => closeSync(2))
   if (step === 'fill stdout') fillStdout()
   if (step === 'throw') throw new Error('thrown on purpose')
