@@ -52,7 +52,8 @@ export function wtime(): number {
 export function allowFailure(isAllowed = true): void {
   session.endpoint()
   session.isFailureAllowed = isAllowed
-  session.say({ type: 'expendable', isExpendable: isAllowed }, false)
+  // The next line of the program may kill this rank.
+  session.say({ type: 'expendable', isExpendable: isAllowed }, true)
 }
 
 /**

@@ -121,7 +121,7 @@ export class RankSession {
     else this.#control?.send(message)
   }
 
-  /** Resolves when the launcher will learn what this rank has said, even if the rank is killed. A proxy must first pass it on. */
+  /** Resolves when the launcher will learn what this rank has said with `now`, even if the rank is killed. A proxy must first pass it on. */
   async untilHeard(): Promise<void> {
     // The Keeper also answers for a state that it does not have.
     if (this.#options.membership?.hasProxy === true) await this.ask({ name: 'no state', method: 'get', values: [] })

@@ -417,6 +417,11 @@ export class ControlChannel {
     this.#writer.write(messages.flatMap((message) => encodeLine(message, this.#onProgress)))
   }
 
+  /** Resolves when all messages are in the channel, or the rank has gone. */
+  flush(): Promise<void> {
+    return this.#writer.finished()
+  }
+
   /** Asks the rank to end. Returns false if it does not listen any more. */
   stop(): boolean {
     this.send([{ type: 'stop', code: EXIT_STOPPED }])

@@ -87,6 +87,11 @@ class AdoptedRank {
     this.#channel.send(messages.filter((message) => !this.#stateLock.obey(message, answer, report)))
   }
 
+  /** The rank's exit status may follow from the last messages. They wait here while it has not read the earlier ones. */
+  flush(): Promise<void> {
+    return this.#channel.flush()
+  }
+
   /** Not before there is a job, nor when the rank ends by itself. */
   kill(signal: NodeJS.Signals): void {
     if (this.#coordinator !== undefined && !this.isLeaving) sendSignal(this.#pid, signal)
@@ -244,6 +249,7 @@ async function serve(engine: Engine): Promise<void> {
   connection.close()
   const status = await running
   if (status !== undefined) rank.tell({ type: 'stop', code: status })
+  await rank.flush()
   process.exit(0)
 }
 

@@ -110,7 +110,7 @@ export async function pool(
   })
   preloadMessagePack()
   if (ranks.rank !== 0) {
-    session.say({ type: 'expendable', isExpendable: true, servesPool: true }, false)
+    session.say({ type: 'expendable', isExpendable: true, servesPool: true }, true)
     refusal = `a task cannot start a pool: its rank serves the pool of ${names}; call the function itself, which runs here`
     forgetUncaught ??= onUncaught(ranks.rank, (error) =>
       session.tell({ name: UNCAUGHT, method: 'put', values: [error] } satisfies StateRequest),

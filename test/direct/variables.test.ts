@@ -130,6 +130,12 @@ describe('ranks that know each other by variables @more', function () {
     expect(ended.map(({ code }) => code)).to.deep.equal([0, 0, 0])
   })
 
+  it('end with 0 if they may fail, also while answers of shared state are on their way', async () => {
+    const words = ['--require', program('own-host.cjs', 'tasks'), program('unread-answers.mjs')]
+    const ended = await asRanks(3, words, (rank) => ({ ...torchrun(rank), ...SECRET }))
+    expect(ended.map(({ code }) => code)).to.deep.equal([0, 0, 0])
+  })
+
   it('lose nothing that they have printed before the job fails', async () => {
     const ended = await asRanks(3, [program('prints-much.mjs')], (rank) => ({ ...torchrun(rank), ...SECRET }))
     expect(ended[1]?.stdout.length).to.equal(2 ** 24)

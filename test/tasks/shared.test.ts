@@ -16,6 +16,12 @@ const optionsFor = (hosts: readonly string[]) => ({ env: hosts.length > 0 ? ON_H
 describe('shared state', function () {
   this.timeout(60_000)
 
+  for (const how of ['allowFailure', 'pool'])
+    it(`lets the job outlive a rank that dies with thousands of changes under way, by ${how} @more`, async () => {
+      const job = await zmpirun(['-n', '2', '--no-label', program('fails-in-burst.mjs'), how], { env: ON_HOSTS })
+      expect([job.code, job.stdout], job.stderr).to.deep.equal([0, 'ERR_RANK_FAILED\n'])
+    })
+
   for (const size of [1, 2, 4])
     it(`keeps what its documentation promises, on ${size}${size === 2 ? '' : ' @more'}`, async () => {
       const { stdout, stderr, code } = await zmpirun(['-n', String(size), '--no-label', program('shared.ts')])

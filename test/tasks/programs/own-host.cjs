@@ -2,6 +2,6 @@
 const { syncBuiltinESMExports } = require('node:module')
 const os = require('node:os')
 
-const rank = process.env.ZMPI_RANK
+const rank = process.env.ZMPI_RANK ?? process.env.RANK
 if (rank !== undefined) os.hostname = () => `host-of-${rank}`
 syncBuiltinESMExports()
