@@ -157,6 +157,8 @@ function readOrExit<T>(read: () => T): T {
 /** Begins calls from the queue. */
 function takeCalls(permits: number): void {
   while (permits > 0) {
+    // Results that wait in this process would be lost if the next task killed it, or never ended.
+    if (socket.writableLength > 0) return void written().then(() => takeCalls(permits))
     if (needed.size >= concurrency || isClosing || begun >= tasksPerRank) {
       returnPermits(queue as RoomFile, rank, permits)
       break
@@ -172,10 +174,16 @@ function takeCalls(permits: number): void {
   goOnSoon()
 }
 
+/** Resolves when the socket has taken all earlier messages. The pool then gets them, whatever becomes of this process. */
+function written(): Promise<void> {
+  // After an error, the socket closes, which ends this process.
+  return new Promise((resolve) => socket.write('', (error) => error ?? resolve()))
+}
+
 /** Whether the other items of a piece are needed. */
 async function isNeeded(id: number): Promise<boolean> {
   // The rest of a long reply would wait while the next item computes, and the pool would take its item for a slow one.
-  if (isNear && socket.writableLength > 0) await new Promise((resolve) => socket.write('', resolve))
+  if (isNear && socket.writableLength > 0) await written()
   // After the second one, all that had arrived was read.
   await nextTurn()
   await nextTurn()

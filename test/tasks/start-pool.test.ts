@@ -129,6 +129,7 @@ describe('a pool that a program starts', function () {
     'goes on with the next call while the program computes @more',
     'loses no call to a rank that dies just after a task @more',
     'reads the last results of a rank that has died, also after it has written to it @more',
+    'loses no finished call to a rank that dies, although it reads results more slowly than they come @more',
     'replaces ranks that have done enough or are too large @more',
     'warns of a limit of memory in bytes @more',
     'ignores the timeout of a job, warns once, and names run @more',

@@ -94,6 +94,9 @@ export function fillHeap(file: string): never {
   touch(file)
   for (const all: object[] = []; ;) all.push({ at: [all.length] })
 }
+/** Kills its process instead if the length is 0. */
+export const textOrKill = (length: number): unknown =>
+  length > 0 ? 'x'.repeat(length) : process.kill(process.pid, 'SIGKILL')
 export function exit(): never {
   process.exit(4)
 }

@@ -288,6 +288,19 @@ const rules: Record<string, () => Promise<void>> = {
     await Promise.all([rejects(fatal, { code: 'ERR_RANK_FAILED' }), before, after])
   },
 
+  async 'loses no finished call to a rank that dies, although it reads results more slowly than they come'() {
+    for (const concurrency of [1, 20]) {
+      await using pool = await start({ ranks: 1, concurrency })
+      const calls = [...Array<number>(100).fill(8000), 0].map((length) => pool.tasks.textOrKill(length))
+      const all = Promise.allSettled(calls)
+      await new Promise(setImmediate)
+      // The rank fills the socket meanwhile. If it is slower than that, the test only shows less.
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 300)
+      const failed = (await all).flatMap(({ status }, call) => (status === 'rejected' ? call : []))
+      deepEqual(failed, [100])
+    }
+  },
+
   async 'replaces ranks that have done enough or are too large'() {
     await using pool = await start({ ranks: 2, tasksPerRank: 3 })
     const calls = await Promise.all(Array.from({ length: 9 }, () => pool.tasks.pid()))
