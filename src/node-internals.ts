@@ -7,6 +7,9 @@ import Module from 'node:module'
 import type { Socket } from 'node:net'
 import { createContext, runInContext, Script } from 'node:vm'
 
+/** `node:worker_threads` has this, too, but would delay the start of each rank by 5 ms. Node marks functions that a worker thread must not call. */
+export const isMainThread: boolean = (process.chdir as { readonly disabled?: boolean }).disabled !== true
+
 type React = (promise: Promise<unknown>, take: (value: unknown) => void) => void
 
 let react: React | undefined

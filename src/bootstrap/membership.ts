@@ -5,7 +5,8 @@ import { dirname, join } from 'node:path'
 import { MpiError } from '../errors.ts'
 import { installationOf } from '../package.ts'
 import { ControlClient, isSocket, type Entry, type Network } from '../protocol/control.ts'
-import { isMainThread, type RankEnvironment } from '../protocol/environment.ts'
+import { isMainThread } from '../node-internals.ts'
+import type { RankEnvironment } from '../protocol/environment.ts'
 import { connectToAgent, isWindows, readLink, readNetwork, writeLink } from '../protocol/windows.ts'
 
 /** The exit code of a rank whose agent is gone: 128 + SIGTERM. */

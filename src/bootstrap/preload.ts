@@ -5,8 +5,8 @@
  */
 import { writeSync } from 'node:fs'
 import { leadProcessGroup } from '../transport/native.ts'
-import { waitForWrites } from '../node-internals.ts'
-import { LAST_WORDS_MARKER, isMainThread } from '../protocol/environment.ts'
+import { isMainThread, waitForWrites } from '../node-internals.ts'
+import { LAST_WORDS_MARKER } from '../protocol/environment.ts'
 
 /** Writes the marker before Node prints the stack trace, which it does after the last `exit` listener. */
 function markLastWords(): void {

@@ -9,7 +9,7 @@ import { constants as fileConstants, existsSync } from 'node:fs'
 import { Socket } from 'node:net'
 import { constants, release } from 'node:os'
 import { readOr } from '../errors.ts'
-import { isMainThread } from '../protocol/environment.ts'
+import { isMainThread } from '../node-internals.ts'
 import { loadNative, type DescriptorWatch, type Native } from '../transport/native.ts'
 import { limitOf, readText } from './processes.ts'
 

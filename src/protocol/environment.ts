@@ -79,9 +79,6 @@ export function readEnvironment(environment: NodeJS.ProcessEnv): RankEnvironment
 /** A dying rank writes this to stderr before Node prints an exception. The launcher keeps what follows for its report. */
 export const LAST_WORDS_MARKER = '\0zmpi:last-words\n'
 
-/** `node:worker_threads` tells it too, but takes 5 ms to load. Node marks functions that a worker thread must not call. */
-export const isMainThread: boolean = (process.chdir as { readonly disabled?: boolean }).disabled !== true
-
 const MIB = 2 ** 20
 
 /** `ZMPI_BUFFER`: bytes that a rank may hold in messages that nobody receives yet. */

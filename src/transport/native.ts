@@ -6,6 +6,7 @@ import { closeSync, existsSync, openSync, readdirSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import { join } from 'node:path'
 import { installationOf, shareInProcess } from '../package.ts'
+import { isMainThread } from '../node-internals.ts'
 import { askForHugePagesBy, HUGE_BYTES } from '../wire/new-memory.ts'
 
 /** The largest ordinary page of any system. */
@@ -155,7 +156,8 @@ function loadKoffi(): Koffi | string {
     return `koffi cannot be loaded (${describeOtherSystem() ?? firstLine(error)})`
   }
   const listener = preventHangAtExit.bind(undefined, loaded)
-  if (process.platform === 'linux') shareInProcess('exit of koffi', () => process.on('exit', listener))
+  // The `exit` of a worker thread is not that of the process.
+  if (process.platform === 'linux' && isMainThread) shareInProcess('exit of koffi', () => process.on('exit', listener))
   return loaded
 }
 
