@@ -291,11 +291,13 @@ const rules: Record<string, () => Promise<void>> = {
   async 'loses no finished call to a rank that dies, although it reads results more slowly than they come'() {
     for (const concurrency of [1, 20]) {
       await using pool = await start({ ranks: 1, concurrency })
+      const pid = await pool.tasks.pid()
       const calls = [...Array<number>(100).fill(8000), 0].map((length) => pool.tasks.textOrKill(length))
       const all = Promise.allSettled(calls)
       await new Promise(setImmediate)
-      // The rank fills the socket meanwhile. If it is slower than that, the test only shows less.
-      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 300)
+      // This process reads nothing until the rank sleeps at its full socket, or has died.
+      for (const end = performance.now() + 60_000; !/\) [SZ] /.test(readFileSync(`/proc/${pid}/stat`, 'latin1'));)
+        ok(performance.now() < end, 'the rank neither sleeps nor has died')
       const failed = (await all).flatMap(({ status }, call) => (status === 'rejected' ? call : []))
       deepEqual(failed, [100])
     }
