@@ -9,7 +9,7 @@
  * pool would answer nobody.
  */
 import { randomUUID } from 'node:crypto'
-import { promises, rmSync, writeFileSync } from 'node:fs'
+import { promises, renameSync, rmSync } from 'node:fs'
 import { hostname } from 'node:os'
 import { dirname, join } from 'node:path'
 import { readOr, withErrorName } from '../errors.ts'
@@ -157,8 +157,12 @@ async function replace(path: string, text: string): Promise<void> {
 export function releaseState({ directory, owner, done }: SavingOrder & { readonly kind: 'release' }): void {
   const path = join(directory, 'lock')
   if (!readText(path).startsWith(owner)) return
-  // See resume/versions.ts.
-  if (done !== undefined) readOr(undefined, () => writeFileSync(join(directory, `${done}.done`), ''))
+  try {
+    // The lock becomes the note of resume/versions.ts, because a quota may allow no further file.
+    if (done !== undefined) return renameSync(path, join(directory, `${done}.done`))
+  } catch {
+    // Then the next job goes on from the last step, and says so.
+  }
   readOr(undefined, () => rmSync(path))
 }
 

@@ -219,11 +219,12 @@ class ResumedLoop {
       print: (text) => world.rank === 0 && this.#report({ kind: 'print', text }),
     })
     this.#version = version
-    this.#storage = new Storage(options, this.#thread)
+    const storage = new Storage(options, this.#thread)
+    this.#storage = storage
     if (content === undefined) return undefined
     this.#isSaved = true
     this.#step = content.description.step
-    this.#storage.begin(content)
+    await fromAllRanks(ranks, () => storage.begin(content))
     return restoreState(content)
   }
 

@@ -108,6 +108,18 @@ describe('a saved state @more', function () {
       expect(stderr).to.include(`next: check the directory of the state on ${hostname()}`).and.not.include('restart 1')
     })
 
+    it('names the rank and the host that cannot note the beginning of a run', async () => {
+      const { code, stderr } = await run(2, WORDS, faulty('writeFileSync .begun EDQUOT'))
+      expect(code).to.equal(1)
+      expect(stderr).to.include(`resume: rank 0 on ${hostname()}: EDQUOT`)
+      expect(stderr).to.include(`next: check the directory of the state on ${hostname()}`)
+    })
+
+    it('is done although the quota allows no further file at the end', async () => {
+      expect(await run(2, WORDS, faulty('writeFileSync .done EDQUOT'))).to.include({ code: 0 })
+      expect((await run(2)).stderr).to.include('starts anew, because the job whose state is in')
+    })
+
     it('is not taken for a damaged one if reads return less than they were asked for', async () => {
       const job = await run(3, WORDS, faulty('readSync .part short'))
       expect([warningsOf(job), resultOf(job)], job.stderr).to.deep.equal([[], undisturbed])
