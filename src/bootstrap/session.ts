@@ -123,8 +123,13 @@ export class RankSession {
 
   /** Resolves when the launcher will learn what this rank has said with `now`, even if the rank is killed. A proxy must first pass it on. */
   async untilHeard(): Promise<void> {
+    if (this.#options.membership?.hasProxy === true) await this.#roundTrip()
+  }
+
+  /** Its answer follows those that the launcher has given to earlier requests. */
+  #roundTrip(): Promise<unknown> {
     // The Keeper also answers for a state that it does not have.
-    if (this.#options.membership?.hasProxy === true) await this.ask({ name: 'no state', method: 'get', values: [] })
+    return this.ask({ name: 'no state', method: 'get', values: [] })
   }
 
   /** Resolves with the answer. `isAwaited` is false if that may never come: then the rank may be part of a deadlock. */
@@ -154,7 +159,7 @@ export class RankSession {
     let timer: NodeJS.Timeout | undefined
     const end = new Promise<never>((_, reject) => {
       const post = (): void => {
-        if (this.#endpoint !== endpoint) return
+        if (this.#endpoint !== endpoint) return reject(this.#deadlock ?? endpoint.inbox.error(receive, FINALIZED))
         isPosted = true
         this.#changes++
         endpoint.receive(receive, limits).catch(reject)
@@ -379,11 +384,15 @@ export class RankSession {
     if (endpoint !== undefined) {
       // Sends that fail from now on are not why this rank leaves.
       const missed = missedWithin(TIME_TO_FAIL)
+      // Calls of shared state that are on their way to the launcher take effect, so they must get their results.
+      const isAsking = this.#control !== undefined && this.#requests.size > this.#changes
+      const answered = isAsking ? this.#roundTrip() : undefined
       const ending = endpoint.finish().then(
         () => undefined,
         (error: unknown) => error,
       )
       failure = await Promise.race([ending, new Promise((_, reject) => (this.#onDeadlock = reject))])
+      await answered
       endpoint.giveUp(FINALIZED)
       const { untold } = endpoint.disagreement
       if (untold !== undefined) this.#control?.send({ type: 'disagreement', reason: untold })

@@ -203,9 +203,16 @@ const forgotten = new FinalizationRegistry<readonly [SharingRanks, ItemFile | un
   if (!isOfPool(members)) askKeeper(members, 'free').catch(() => {})
 })
 
-/** Returns a function that calls a method of the Keeper, `create` first. The state lives as long as a rank has that function. */
+/**
+ * Returns a function that calls a method of the Keeper, `create` first. The state lives as long as a rank has that function. A call rejects
+ * if the communication of this rank has ended. That is no unhandled rejection, so a caller need not wait for the answer.
+ */
 export function askerOf(members: SharingRanks, items?: ItemFile) {
-  const ask = (method: string, ...values: unknown[]): Promise<unknown> => askKeeper(members, method, ...values)
+  const ask = (method: string, ...values: unknown[]): Promise<unknown> => {
+    const answer = askKeeper(members, method, ...values)
+    answer.catch(() => {})
+    return answer
+  }
   forgotten.register(ask, [members, items])
   return ask
 }
@@ -261,7 +268,6 @@ export async function create(kind: 'counter' | 'lock' | 'queue', communicator: C
     limits?: ReturnType<typeof session.limits>,
     turn?: Promise<void>,
   ): Promise<T> => {
-    if (isInMemory) session.endpoint()
     if (limits?.timeout !== undefined) limits = { ...limits, deadline: performance.now() + limits.timeout }
     const text = `${how}() of a ${kind}${detail}`
     // After a wait, the stack may not reach the program.
@@ -270,6 +276,8 @@ export async function create(kind: 'counter' | 'lock' | 'queue', communicator: C
     try {
       if (turn) await session.untilSettled(text, site as Error, turn, limits)
       for (let isOver = false; ;) {
+        // A rank that has ended must not get a lock, because the others would take it over.
+        if (isInMemory) session.endpoint()
         const { count, gone } = endings
         const make = () => changes[how](pooled.id ?? world.rank, gone, value as never)
         const exchange = isInMemory || kind !== 'queue' ? undefined : createFile()
@@ -286,7 +294,7 @@ export async function create(kind: 'counter' | 'lock' | 'queue', communicator: C
         endWait ??= publishWait(how, communicator)
         const now = await session.untilChanged(text, site as Error, changed, limits).catch((error: unknown) => {
           // Otherwise a change would wake this rank, and no other one.
-          ask('giveUp', number).catch(() => {})
+          void ask('giveUp', number)
           throw error
         })
         isOver = now === undefined

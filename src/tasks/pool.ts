@@ -14,7 +14,7 @@ import { allowFailure, ANY_SOURCE, finalize, MpiError, PROC_NULL, world, type Co
 import { isOptions, warnOfIgnored, type MissingOptions } from '../nearest.ts'
 import type { StateRequest } from '../protocol/control.ts'
 import { quoteForShell } from '../text.ts'
-import { LONG_WAIT, onLongWait, setWaitLimit, within } from '../wait-limits.ts'
+import { LONG_WAIT, onLongWait, setWaitLimit } from '../wait-limits.ts'
 import { preloadMessagePack } from '../wire/codec.ts'
 import { Dealer } from './dealer.ts'
 import { Wait } from './demand.ts'
@@ -279,10 +279,10 @@ function workerOn(rank: number, dealing: Dealing): Worker {
   return worker
 }
 
-/** Asks the launcher for the error that has ended a rank. After `finalize()`, no answer comes. */
+/** Asks the launcher for the error that has ended a rank. After `finalize()`, this rank cannot ask. */
 async function uncaughtOn(rank: number, tasks: Tasks): NonNullable<Death['uncaught']> {
   const request: StateRequest = { name: UNCAUGHT, method: 'take', values: [rank] }
-  const answer = readOr(undefined, () => within(LONG_WAIT, session.ask(request)))
+  const answer = readOr(undefined, () => session.ask(request))
   const error = (await answer) as Item | undefined
   return error === undefined ? {} : await reviveUncaught(error, Object.values(tasks))
 }

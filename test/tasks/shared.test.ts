@@ -37,6 +37,17 @@ describe('shared state', function () {
       expect([stderr, stdout, code]).to.deep.equal(['', 'shared\n', 0])
     })
 
+  for (const [place, env, when] of [
+    ['ranks that share memory', {}, 'at once'],
+    ['ranks that share memory', {}, 'late'],
+    ['ranks that share none', WITHOUT_MEMORY, 'late'],
+  ] as const)
+    it(`settles the calls that are under way at finalize(), on ${place}, if zmpirun answers ${when} @more`, async () => {
+      const job = await zmpirun(['-n', '2', '--no-label', program('finalizes-shared.ts'), when], { env })
+      const outcomes = 'early take: ERR_FREED\nlate take: ERR_FREED\nacquire: ERR_FREED\nadd: 0\nend: undefined\n'
+      expect(job).to.include({ code: 0, stdout: outcomes, stderr: '' })
+    })
+
   it('warns once that take() and put() of a queue have no limits @more', async () => {
     const text = `import { queue } from 'zmpi/shared'
       const items = await queue()
