@@ -1,7 +1,7 @@
 import { expect } from 'chai'
 import { Random } from '../support/random.ts'
 import { problemOf } from './careless-calls.ts'
-import { runCareless, runExits, runSession, runSurvivors, runThrower } from './collective-jobs.ts'
+import { runCareless, runCutoffs, runExits, runSession, runSurvivors, runThrower } from './collective-jobs.ts'
 import { runEnding } from './endings.ts'
 import { generate } from './generate.ts'
 import { runLeaks } from './leaks.ts'
@@ -94,6 +94,15 @@ describe('ranks that end at random moments keep the protocol @more', function ()
   for (let seed = 1; seed <= 8; seed++)
     it(`as real processes, with the calls of seed ${seed}`, async () => {
       expect(await runExits(seed), `npm run chaos -- --over exits --seed ${seed}`).to.equal(undefined)
+    })
+})
+
+describe('calls of shared state and of files settle although they are cut off @more', function () {
+  this.timeout(120_000)
+
+  for (let seed = 1; seed <= 6; seed++)
+    it(`with the calls of seed ${seed}`, async () => {
+      expect(await runCutoffs(seed), `npm run chaos -- --over cutoffs --seed ${seed}`).to.equal(undefined)
     })
 })
 

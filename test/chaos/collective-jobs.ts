@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
-import { zmpirun, type RunResult } from '../support/zmpirun.ts'
+import { program as launched, zmpirun, type RunResult } from '../support/zmpirun.ts'
 import { problemOf } from './careless-calls.ts'
 
 const WAYS = [
@@ -44,6 +44,12 @@ const saysWell = ({ code, stdout }: RunResult): boolean => code === 0 && /^(\[\d
 
 export function runSurvivors(seed: number): Promise<string | undefined> {
   return run('survivor-program.js', seed, saysWell)
+}
+
+/** With one seed in three, the ranks share no memory, so the launcher keeps their shared state. */
+export function runCutoffs(seed: number): Promise<string | undefined> {
+  const apart = seed % 3 === 0 ? ['-x', `NODE_OPTIONS=--require=${JSON.stringify(launched('other-system.cjs'))}`] : []
+  return run('cutoff-program.js', seed, saysWell, [...optionsOf(seed), ...apart])
 }
 
 /** The program starts its ranks itself. */

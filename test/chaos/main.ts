@@ -3,7 +3,7 @@ import { randomInt } from 'node:crypto'
 import { parseArgs } from 'node:util'
 import { numberOf, readOptions, say, startProgress } from '../support/long-checks.ts'
 import { Random } from '../support/random.ts'
-import { runCareless, runExits, runSession, runSurvivors, runThrower } from './collective-jobs.ts'
+import { runCareless, runCutoffs, runExits, runSession, runSurvivors, runThrower } from './collective-jobs.ts'
 import { runEnding } from './endings.ts'
 import { generate } from './generate.ts'
 import { runInterrupted } from './interruptions.ts'
@@ -27,7 +27,8 @@ const USAGE = `npm run chaos -- [options]
                   careless: collective calls whose arrays overlap, and ranks that disagree on one
                   endings: ranks end at random moments, with calls that are unfinished or have failed
                   exits: the same with real ranks, also on two hosts
-                  leaks: such calls on communicators that are freed, which must return all credit
+                  cutoffs: finalize(), free() or a death cuts off calls of shared state and of files
+                  leaks: unfinished or failed calls on communicators that are freed, which must return all credit
                   session: calls of a session in which a rank throws while the others communicate
                   thrower: a rank throws during random calls, and all ranks clean up
                   suspension: jobs, pools and sessions whose processes are all stopped for 35 s
@@ -101,6 +102,7 @@ const SERIES = {
   careless: { runJob: runCareless, success: 'jobs have named their disagreement, and had no wrong result' },
   endings: { runJob: runEnding, success: 'jobs have kept the protocol until their end' },
   exits: { runJob: runExits, success: 'jobs have ended without a wrong result or a lost message' },
+  cutoffs: { runJob: runCutoffs, success: 'jobs have settled all calls that were cut off' },
   leaks: { runJob: runLeaks, success: 'jobs have kept nothing of their freed communicators' },
   session: { runJob: runSession, success: 'sessions have gone on after each error' },
   thrower: { runJob: runThrower, success: 'jobs have reported the error that ended them' },

@@ -9,7 +9,7 @@
 import { readFileSync } from 'node:fs'
 import { setImmediate as nextTurn, setTimeout as pause } from 'node:timers/promises'
 import { inspect, isDeepStrictEqual } from 'node:util'
-import { world } from 'zmpi'
+import { finalize, world } from 'zmpi'
 import { pool, startPool, type CallOptions, type MapOptions, type Remotes } from 'zmpi/pool'
 import { Random } from '../support/random.ts'
 import { first, second, WAYS, type Plan, type Start } from './pool-tasks.ts'
@@ -34,7 +34,9 @@ const own = {
 const settings: typeof common & Partial<typeof own> = isStarted ? { ...common, ...own } : common
 const hasDeaths = random.chance(0.35) || isScarce
 const hasLimits = random.chance(0.5)
-const ending = isStarted ? random.pick(['waits', 'waits', 'finishes', 'finishes', 'closes'] as const) : 'waits'
+const ending = isStarted
+  ? random.pick(['waits', 'waits', 'finishes', 'finishes', 'closes'] as const)
+  : random.pick(['waits', kind === 'job' ? 'finalizes' : 'waits'] as const)
 const mayRepeat = hasDeaths && settings.retries > 0
 // After its body, a pool excuses no death.
 const hasLateDeaths = hasDeaths && kind !== 'bodies' && random.chance(0.5)
@@ -44,8 +46,8 @@ const problems = new Set<string>()
 const check = (isKept: boolean, text: string): void => void (isKept || problems.add(text))
 /** They never reject. */
 const outcomes: Promise<unknown>[] = []
-/** The ids of calls, and of those whose errors say that they have not started. */
-const [calls, unstarted] = [new Set<number>(), new Set<number>()]
+/** The ids of calls, of those whose errors say that they have not started, and of those that the death of a rank has cost. */
+const [calls, unstarted, lost] = [new Set<number>(), new Set<number>(), new Set<number>()]
 let plans = 0
 let results = 0
 let hasMapEndedEarly = false
@@ -84,6 +86,7 @@ function checkError(error: unknown, failed: readonly Plan[], { signal, timeout }
     (code === 'ERR_ABORTED' && (signal?.aborted === true || ending === 'closes')) ||
     (code === 'ERR_RANK_FAILED' && mayDie) ||
     (code === 'ERR_FREED' && failed.every(({ id }) => id < endedPlans && !calls.has(id))) ||
+    (code === 'ERR_FREED' && ending === 'finalizes') ||
     (isScarce && /allocation failed|memory/.test(message)) ||
     failed.some(({ id, end }) => end === 'throws' && message === `plan ${id} has thrown`) ||
     failed.some(({ end }) => end === 'returns a function' && message.includes(': result.load is ')) ||
@@ -104,6 +107,7 @@ function call(task: Task): void {
   const onError = (error: Error): void => {
     checkError(error, [plan], limits)
     if (/was refused|had not started/.test(error.message)) unstarted.add(plan.id)
+    if (error.message.includes('while it ran the task')) lost.add(plan.id)
   }
   outcomes.push(task.run([given], limits).then(onResult, onError))
   if (settings.copyArguments !== false) given.id = -1
@@ -187,6 +191,7 @@ async function usePool(): Promise<void> {
   const tasks = await pool({ first, second }, common)
   process.env['CALLER'] = String(process.pid)
   for (let count = 0; count < STEPS; count++) await step(tasks)
+  if (ending === 'finalizes') await finalize()
   await Promise.all(outcomes)
 }
 
@@ -233,8 +238,29 @@ function checkStarts(starts: readonly Start[]): void {
   check(isExact && all.every((count) => count <= tasksPerRank), `the ranks have run ${all.join(', ')} tasks`)
 }
 
+/** A rank that dies costs only the calls that it runs. */
+function checkLosses(starts: readonly Start[]): void {
+  const { concurrency = 1, hosts } = settings
+  const pids = new Map(starts.map(([id, , pid]) => [id, pid]))
+  const latest = new Map(starts.map(([id, , pid]) => [pid, id]))
+  // A call that is on its way to a rank may count as running.
+  const isOnItsWay = hosts !== undefined || (!isStarted && hasLateDeaths) || isScarce
+  const counts = new Map<number, number>()
+  for (const id of lost) {
+    const pid = pids.get(id)
+    check(pid !== undefined || isOnItsWay, `call ${id} was lost, although it had not started`)
+    if (pid === undefined || (mayRepeat && isOnItsWay)) continue
+    const count = (counts.get(pid) ?? 0) + 1
+    counts.set(pid, count)
+    check(count <= concurrency, `a rank has cost more than ${concurrency} calls`)
+    check(concurrency > 1 || latest.get(pid) === id, `call ${id} was lost, although its rank had gone on`)
+  }
+}
+
 await (isStarted ? useStartedPool() : kind === 'job' ? usePool() : useBodies())
 const lines = readFileSync(process.env['STARTS'] ?? '', 'utf8').split('\n')
-checkStarts(lines.slice(0, -1).map((line) => JSON.parse(line) as Start))
+const starts = lines.slice(0, -1).map((line) => JSON.parse(line) as Start)
+checkStarts(starts)
+checkLosses(starts)
 const facts = JSON.stringify({ ...settings, hasDeaths, hasLateDeaths, hasLimits, loadsBadly, ending })
 if (world.rank === 0) console.log(problems.size === 0 ? 'well' : [facts, ...problems].join('\n'))
