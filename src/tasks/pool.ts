@@ -62,6 +62,7 @@ const OF_A_CALL = 'give it to a call or a map, as in work.run([…], options)'
 const IGNORED: MissingOptions = {
   ranks: 'it uses the ranks of the job, so start them by zmpirun -n, or take startPool',
   concurrency: OF_START_POOL,
+  queueLimit: OF_START_POOL,
   tasksPerRank: OF_START_POOL,
   memoryPerRank: OF_START_POOL,
   timeout: OF_A_CALL,
@@ -123,7 +124,8 @@ export async function pool(
   }
   const dealer = new Dealer(Object.values(tasks))
   const dealing: Dealing = { ranks, tasks, dealer, watch: undefined, hasEnded: false }
-  const remotes = createRemotes(Object.keys(tasks), dealer, options) as Remotes<Tasks>
+  const { retries, copyArguments }: PoolOptions = options
+  const remotes = createRemotes(Object.keys(tasks), dealer, { retries, copyArguments }) as Remotes<Tasks>
   const others = Array.from({ length: ranks.size - 1 }, (_, index) => index + 1)
   for (const rank of [0, ...others.toReversed()]) dealer.add(workerOn(rank, dealing))
   if (others.length > 0)

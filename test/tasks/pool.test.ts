@@ -125,10 +125,11 @@ describe('a pool', function () {
 
   it('warns on one rank of options that only calls and started pools have @more', async () => {
     const text = `import { pool } from 'zmpi/pool'
-      console.log(await pool({ one: () => 1 }, ({ one }) => one(), { maxWorkers: 4, timeout: 5, retries: 1 }))`
+      const options = { maxWorkers: 4, timeout: 5, retries: 1, queueLimit: 1 }
+      console.log(await pool({ one: () => 1 }, ({ one }) => Promise.all([one(), one(), one()]), options))`
     const { stdout, stderr } = await zmpirun(['-n', '2', '--no-label', 'node', '--input-type=module', '-e', text])
-    expect(stdout).to.equal('1\n1\n')
-    expect(stderr.match(/(?<=pool\(\) ignores )\w+/g)).to.deep.equal(['maxWorkers', 'timeout'])
+    expect(stdout).to.equal('[ 1, 1, 1 ]\n'.repeat(2))
+    expect(stderr.match(/(?<=pool\(\) ignores )\w+/g)).to.deep.equal(['maxWorkers', 'queueLimit', 'timeout'])
   })
 
   it('does not excuse a rank that fails after the body @more', async () => {
