@@ -1,5 +1,6 @@
 import { spawnSync } from 'node:child_process'
 import { closeSync, mkdtempSync, openSync, readFileSync, readdirSync, rmSync, utimesSync, writeFileSync } from 'node:fs'
+import { createRequire } from 'node:module'
 import { hostname, tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { PassThrough } from 'node:stream'
@@ -180,21 +181,27 @@ describe('a log that cannot be synced, as on a full disk of NFS @more', function
   beforeEach(() => (directory = mkdtempSync(join(tmpdir(), 'zo-'))))
   afterEach(() => rmSync(directory, { recursive: true }))
 
-  function run(flags: number | string, ...words: string[]): { status: number | null; log: string } {
+  function run(flags: number | string, words: string[], timeout = 20_000): { status: number | null; log: string } {
     const path = join(directory, 'log')
     writeFileSync(path, '')
     const log = openSync(path, flags)
     const { status } = spawnSync(process.execPath, words, {
       stdio: ['ignore', 'ignore', log],
-      timeout: 20_000,
+      timeout,
       killSignal: 'SIGKILL',
     })
     closeSync(log)
     return { status, log: readFileSync(path, 'utf8') }
   }
 
+  it('still hangs a process that loads koffi alone', () => {
+    const koffi = createRequire(import.meta.url).resolve('koffi')
+    const { status } = run(O_PATH, ['--require', koffi, '--eval', '0'], 2000)
+    expect(status, 'koffi no longer hangs: remove preventHangAtExit from src/transport/native.ts').to.equal(null)
+  })
+
   it('lets zmpirun end', () => {
-    expect(run(O_PATH, ZMPIRUN, '-n', '1', 'true').status).to.equal(0)
+    expect(run(O_PATH, [ZMPIRUN, '-n', '1', 'true']).status).to.equal(0)
   })
 
   for (const [when, status, ...steps] of [
@@ -202,17 +209,17 @@ describe('a log that cannot be synced, as on a full disk of NFS @more', function
     ['only the text of its uncaught error fails', 1, 'close at exit', 'throw'],
   ] as const)
     it(`lets a program end that has started ranks, if ${when}`, () => {
-      expect(run('w', program('unsynced-log.mjs'), ...steps).status).to.equal(status)
+      expect(run('w', [program('unsynced-log.mjs'), ...steps]).status).to.equal(status)
     })
 
   it('gets one warning', () => {
-    const { status, log } = run('w', program('unsynced-log.mjs'), 'fill stdout')
+    const { status, log } = run('w', [program('unsynced-log.mjs'), 'fill stdout'])
     expect(status).to.equal(0)
     expect(log).to.match(/^zmpi: the file of stdout may be incomplete: No space left on device; next: .*\n$/)
   })
 
   it('still gets the text of an uncaught error', () => {
-    const { status, log } = run('w', program('unsynced-log.mjs'), 'fill stdout', 'throw')
+    const { status, log } = run('w', [program('unsynced-log.mjs'), 'fill stdout', 'throw'])
     expect([status, log.includes('Error: thrown on purpose')], log).to.deep.equal([1, true])
   })
 })
