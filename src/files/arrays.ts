@@ -84,7 +84,13 @@ async function writeBlock(
   const layout = npy.layOut(all)
   const header = npy.formatHeader(npy.codeOf(layout.type), layout.whole)
   const size = header.length + npy.elementCount(layout.whole) * layout.type.BYTES_PER_ELEMENT
-  const file = await fromRoot(own, () => createPart(namesOf(path).given, header, size))
+  let made: PartFile | undefined
+  const create = async (): Promise<PartFile> => (made = await createPart(namesOf(path).given, header, size))
+  const file = await fromRoot(own, create).catch(async (error: unknown) => {
+    // Rank 0 could not tell the others, as after `finalize()`.
+    if (made !== undefined) await rm(made.part, { force: true })
+    throw error
+  })
   const hosts = all.map((each) => each.host)
   const hasSeveralHosts = new Set(hosts).size > 1
   let samples: readonly Sample[]

@@ -1,5 +1,5 @@
 /** Runs the programs with random collective calls as jobs, which must also end by themselves and leave nothing behind. */
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
@@ -23,7 +23,7 @@ const optionsOf = (seed: number): string[] => ['-n', String(3 + (seed % 5)), ...
 async function run(
   name: string,
   seed: number,
-  isWell: (result: RunResult) => boolean,
+  isWell: (result: RunResult, cwd: string) => boolean,
   options = optionsOf(seed),
 ): Promise<string | undefined> {
   const cwd = mkdtempSync(join(tmpdir(), 'zmpi-chaos-'))
@@ -32,7 +32,7 @@ async function run(
   try {
     writeFileSync(join(cwd, 'lines.txt'), 'one line\n')
     const result = await zmpirun(words, { cwd, timeout: 100_000 })
-    return isWell(result) ? undefined : `status ${result.code}\n${result.stdout}${result.stderr}`
+    return isWell(result, cwd) ? undefined : `status ${result.code}\n${result.stdout}${result.stderr}`
   } catch (error) {
     return String(error)
   } finally {
@@ -49,7 +49,9 @@ export function runSurvivors(seed: number): Promise<string | undefined> {
 /** With one seed in three, the ranks share no memory, so the launcher keeps their shared state. */
 export function runCutoffs(seed: number): Promise<string | undefined> {
   const apart = seed % 3 === 0 ? ['-x', `NODE_OPTIONS=--require=${JSON.stringify(launched('other-system.cjs'))}`] : []
-  return run('cutoff-program.js', seed, saysWell, [...optionsOf(seed), ...apart])
+  const isWell = (result: RunResult, cwd: string): boolean =>
+    saysWell(result) && (result.stderr.includes('SIGKILL') || !existsSync(join(cwd, 'array.npy.part')))
+  return run('cutoff-program.js', seed, isWell, [...optionsOf(seed), ...apart])
 }
 
 /** The program starts its ranks itself. */

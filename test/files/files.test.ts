@@ -94,6 +94,27 @@ describe('an array file', function () {
       expect(stderr.split('\n').filter((line) => !/killed by SIGKILL; the job goes on/.test(line))).to.deep.equal([''])
     })
 
+  it('leaves nothing behind if finalize() comes while rank 0 makes it @more', async () => {
+    const text = `import { existsSync } from 'node:fs'
+      import { setImmediate as nextTurn } from 'node:timers/promises'
+      import { finalize, world } from 'zmpi'
+      import { writeArray } from 'zmpi/files'
+      const part = process.argv[1] + '.part'
+      const writing = writeArray(process.argv[1], new Uint8Array(8)).catch(({ code }) => code)
+      if (world.rank === 0) {
+        while (!existsSync(part)) await nextTurn()
+        await finalize()
+        console.log(await writing, existsSync(part))
+      }`
+    const directory = mkdtempSync(join(tmpdir(), 'zmpi-files-'))
+    try {
+      const words = ['node', '--input-type=module', '-e', text, join(directory, 'a.npy')]
+      expect(await zmpirun(['-n', '2', '--no-label', ...words])).to.include({ code: 0, stdout: 'ERR_FREED false\n' })
+    } finally {
+      rmSync(directory, { recursive: true })
+    }
+  })
+
   it('is whole on all hosts, or stays the old one, whatever their file system does @more', async () => {
     const inTests = (name: string): string => fileURLToPath(new URL(`../../../test/${name}`, import.meta.url))
     const preloads = ['tasks/programs/own-host.cjs', 'files/programs/skipping-clock.cjs']
