@@ -404,6 +404,9 @@ export class RankSession {
       await endpoint.close()
     }
     this.#isClosed = true
+    // A wait for a lock or an item gets no answer now. Under another launcher, it would keep this process alive.
+    this.#requests.clear()
+    this.#hold()
     if (this.#control !== undefined) await this.#options.membership?.leave()
     if (failure !== undefined) throw failure
   }

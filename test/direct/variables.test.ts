@@ -59,6 +59,13 @@ describe('ranks that know each other by variables @more', function () {
       expect(ended[0]?.stdout).to.match(/^P0P1P2\non \S+ sum 3 last 299999 neighbours 3\n$/)
     })
 
+  it('end although one waits for an item and a lock when it calls finalize()', async () => {
+    const words = [program('finalizes-shared.mjs', 'tasks')]
+    const ended = await asRanks(2, words, (rank) => ({ ...torchrun(rank), WORLD_SIZE: '2', ...SECRET }))
+    expect(ended.map(({ code, stderr }) => [code, stderr])).to.deep.equal(Array.from({ length: 2 }, () => [0, '']))
+    expect(ended[0]?.stdout).to.include('early take: ERR_FREED')
+  })
+
   it('all follow ZMPI_ALGORITHM if only some of them have it', async () => {
     const ended = await asRanks(4, [program('sums.mjs', 'launch')], (rank) => ({
       ...{ ...torchrun(rank), WORLD_SIZE: '4', ...SECRET },

@@ -43,7 +43,7 @@ describe('shared state', function () {
     ['ranks that share none', WITHOUT_MEMORY, 'late'],
   ] as const)
     it(`settles the calls that are under way at finalize(), on ${place}, if zmpirun answers ${when} @more`, async () => {
-      const job = await zmpirun(['-n', '2', '--no-label', program('finalizes-shared.ts'), when], { env })
+      const job = await zmpirun(['-n', '2', '--no-label', program('finalizes-shared.mjs'), when], { env })
       const outcomes = 'early take: ERR_FREED\nlate take: ERR_FREED\nacquire: ERR_FREED\nadd: 0\nend: undefined\n'
       expect(job).to.include({ code: 0, stdout: outcomes, stderr: '' })
     })

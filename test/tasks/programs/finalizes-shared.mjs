@@ -3,7 +3,7 @@
  * argument `late`, zmpirun answers late, as over a slow network.
  */
 import { setImmediate as nextTurn } from 'node:timers/promises'
-import { finalize, world, type MpiError } from 'zmpi'
+import { finalize, world } from 'zmpi'
 import { counter, lock, queue } from 'zmpi/shared'
 
 const [next, mutex, items, others] = [await counter(), await lock(), await queue(), await queue()]
@@ -15,8 +15,7 @@ if (world.rank === 1) {
   await others.end()
   await others.take()
 } else {
-  const outcomeOf = (name: string, call: Promise<unknown>): Promise<string> =>
-    call.then(String, (error: MpiError) => error.code).then((text) => `${name}: ${text}`)
+  const outcomeOf = (name, call) => call.then(String, (error) => error.code).then((text) => `${name}: ${text}`)
   const early = outcomeOf('early take', items.take())
   // The early call waits by now. The late one has not begun to.
   await next.get()
