@@ -29,7 +29,7 @@ export class DeferredSession implements Process {
   readonly contexts: ContextIds
   /** The program's latest wish by `allowFailure`. */
   isFailureAllowed = false
-  /** This process is a rank of `zmpi/session`. */
+  /** This process is a rank of a session or of a started pool. */
   runsFunctions = false
   registry: Registry | undefined = undefined
   #algorithms: Algorithms | undefined = undefined
@@ -127,7 +127,7 @@ export class DeferredSession implements Process {
     return limitsOf(options)
   }
 
-  /** A rank of `zmpi/session` outlasts the scripts that it runs, although those may end with `finalize()`. */
+  /** A rank of a session or of a started pool outlasts the functions that it runs, although those may end with `finalize()`. */
   finish(): Promise<void> {
     return this.runsFunctions ? Promise.resolve() : (this.#session ?? this.#begin()).finish()
   }

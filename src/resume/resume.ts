@@ -80,7 +80,7 @@ function checkOptions(options: Omit<ResumeOptions<object>, 'rows'> & { rows?: Ro
   if (directory !== undefined && (typeof directory !== 'string' || directory === ''))
     throw refuse('directory', directory, 'a path')
   // The ranks of all sessions run one program of zmpi, and so do those of started pools. Different loops would share its directory.
-  if (directory === undefined && (session.runsFunctions || session.isServing))
+  if (directory === undefined && session.runsFunctions)
     throw refuse(
       'directory',
       directory,
@@ -266,6 +266,8 @@ class ResumedLoop {
       const isSlow = performance.now() > this.#turned + SLOW_STEP
       // zmpirun and signals are heard.
       await (isSlow ? this.#hearAll() : nextTurn())
+      // This throws after `finalize()`. Otherwise the loop would go on, although no state can be saved.
+      session.endpoint()
       while (this.#step >= this.#limit) {
         const step = this.#step
         const order = this.#ask(this.#begin() ?? { kind: 'here', step })

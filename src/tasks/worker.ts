@@ -37,6 +37,7 @@ const MODULE = process.argv[2] ?? ''
 const tasksPerRank = settings.tasksPerRank ?? Infinity
 const memoryPerRank = settings.memoryPerRank ?? Infinity
 const { rank, size } = world
+session.runsFunctions = true
 shareWithPool(rank + size * settings.job, settings.job > 1)
 // Jobs that a task starts must not inherit them.
 delete process.env['ZMPI_POOL']

@@ -312,6 +312,24 @@ describe('a loop that goes on from saved state', () => {
       expect(code).to.equal(1)
     })
 
+  it('ends its loop with an error that the program can catch, if a step calls finalize() @more', async () => {
+    const text = `import { finalize } from 'zmpi'
+      import { resume } from 'zmpi/resume'
+      const { steps } = await resume(() => ({}), { every: 0 })
+      try {
+        for await (const step of steps(Infinity)) await finalize()
+      } catch (error) {
+        console.log(error.code)
+      }`
+    writeFileSync(join(cwd, 'ends.mjs'), text)
+    expect(await run('--no-label', 'ends.mjs')).to.include({ code: 0, stdout: 'ERR_FREED\n'.repeat(2) })
+    mkdirSync(join(cwd, 'node_modules'))
+    symlinkSync(new URL('../../..', import.meta.url), join(cwd, 'node_modules/zmpi'))
+    rmSync(join(cwd, 'ends.mjs.state'), { recursive: true })
+    const alone = spawnSync(process.execPath, ['ends.mjs'], { cwd, encoding: 'utf8', timeout: 20_000 })
+    expect(alone, alone.stderr).to.include({ status: 0, stdout: 'ERR_FREED\n' })
+  })
+
   it('says what to do if the loop is within a pool @more', async () => {
     const text = `import { pool } from 'zmpi/pool'
       import { resume } from 'zmpi/resume'

@@ -139,6 +139,7 @@ describe('a pool that a program starts', function () {
     'ends a detached process with the rank that has started it @more',
     'says why the job of a rank has failed @more',
     'replaces a rank that dies after allowFailure(false) or in a resumed loop @more',
+    'keeps its shared state after a task has called finalize() @more',
     'replaces a rank that crashes while Node waits for a read of a file @more',
     'gives a new rank the variables that the program has by then @more',
     'starts ranks more rarely while each crashes before its first task @more',

@@ -1,7 +1,7 @@
 // The tasks of serving.ts.
 import { appendFileSync, createReadStream, existsSync, readFile, writeFileSync } from 'node:fs'
 import { setTimeout as pause } from 'node:timers/promises'
-import { allowFailure, world } from 'zmpi'
+import { allowFailure, finalize, world } from 'zmpi'
 import { counter, lock, queue, sharedArray } from 'zmpi/shared'
 
 if (existsSync(process.env['REFUSING'] ?? '')) throw new RangeError('no database')
@@ -16,6 +16,7 @@ const kept: Buffer[] = []
 export const pid = (): number => process.pid
 export const pidLater = (): Promise<number> => pause(2, process.pid)
 export const abort = (): unknown => world.abort(3)
+export const finalizes = (): Promise<void> => finalize()
 export function forbidFailureAndExit(): never {
   allowFailure(false)
   process.exit(3)

@@ -417,6 +417,14 @@ const rules: Record<string, () => Promise<void>> = {
     rmSync(directory, { recursive: true, force: true })
   },
 
+  async 'keeps its shared state after a task has called finalize()'() {
+    await using pool = await start({ ranks: 1 })
+    const { finalizes, next, pid } = pool.tasks
+    const before = await pid()
+    await finalizes()
+    deepEqual([await next(), await pid()], [5, before])
+  },
+
   async 'says why the job of a rank has failed'() {
     const pool = await start({ ranks: 2, oversubscribe: true })
     const message = /^rank \d .*\(rank \d aborted the job with code 3\) while it ran the task /
