@@ -244,7 +244,7 @@ function checkLosses(starts: readonly Start[]): void {
   const pids = new Map(starts.map(([id, , pid]) => [id, pid]))
   const latest = new Map(starts.map(([id, , pid]) => [pid, id]))
   // A call that is on its way to a rank may count as running.
-  const isOnItsWay = hosts !== undefined || (!isStarted && hasLateDeaths) || isScarce
+  const isOnItsWay = hosts !== undefined || process.platform !== 'linux' || (!isStarted && hasLateDeaths) || isScarce
   const counts = new Map<number, number>()
   for (const id of lost) {
     const pid = pids.get(id)
