@@ -231,10 +231,15 @@ export class RankSession {
     process.exit(code)
   }
 
-  #open(): Endpoint {
+  /** Throws if communication has ended. */
+  checkOpen(): void {
     if (this.#deadlock !== undefined) throw this.#deadlock
     if (this.#finished !== undefined)
       throw new MpiError('ERR_FREED', 'communication has ended: no operation can be started after finalize()')
+  }
+
+  #open(): Endpoint {
+    this.checkOpen()
     const { membership, connect, budgetBytes } = this.#options
     const entry = membership?.enter()
     this.#entry = entry

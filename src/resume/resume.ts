@@ -266,8 +266,8 @@ class ResumedLoop {
       const isSlow = performance.now() > this.#turned + SLOW_STEP
       // zmpirun and signals are heard.
       await (isSlow ? this.#hearAll() : nextTurn())
-      // This throws after `finalize()`. Otherwise the loop would go on, although no state can be saved.
-      session.endpoint()
+      // After `finalize()`, no state can be saved.
+      this.#session.checkOpen()
       while (this.#step >= this.#limit) {
         const step = this.#step
         const order = this.#ask(this.#begin() ?? { kind: 'here', step })
