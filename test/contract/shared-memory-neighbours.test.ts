@@ -4,6 +4,7 @@ import { readdirSync } from 'node:fs'
 import { constants } from 'node:os'
 import { setImmediate as turn } from 'node:timers/promises'
 import { loadNative, type Native } from '../../src/transport/native.ts'
+import { PROBE_LASTS } from '../../src/transport/shared-memory/local-peers.ts'
 import type { Segment } from '../../src/transport/shared-memory/segment.ts'
 import {
   openSharedMemory,
@@ -136,6 +137,48 @@ describe('a neighbour in shared memory', () => {
   it('is not read if another process has its number, as one of another container may', () => {
     const [zero] = startBoth({ ...native, read: () => true })
     expect(zero.memory.expose(1, new Uint8Array(1 << 24))).to.equal(undefined)
+  })
+
+  describe('that has died, and whose process id another process has got,', () => {
+    /** Rank 1 has already read the memory of rank 0. Then it computes, so it hears nothing of the death. */
+    function startAndReplace(): { readonly one: Rank; readonly written: readonly number[] } {
+      const written: number[] = []
+      let isReplaced = false
+      const zero = start(0)
+      const one = start(1, {
+        ...native,
+        read(pid, address, target) {
+          if (isReplaced) new Uint8Array(target.buffer, target.byteOffset, target.byteLength).fill(2)
+          return isReplaced || native.read(pid, address, target)
+        },
+        write: (_, address) => written.push(address) > 0,
+      })
+      expect(one.memory.expose(0, new Uint8Array(1 << 24))).to.be.a('number')
+      zero.flood(1)
+      isReplaced = true
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 2 * PROBE_LASTS)
+      return { one, written }
+    }
+
+    it('gives no payload', () => {
+      const target = new Uint8Array(100)
+      expect(startAndReplace().one.memory.pull(0, 4096, target)).to.equal(false)
+      expect(target).to.deep.equal(new Uint8Array(100))
+    })
+
+    it('gets no payload', () => {
+      const { one, written } = startAndReplace()
+      expect(one.memory.push(0, 4096, new Uint8Array(100))).to.equal(false)
+      expect(written).to.deep.equal([])
+    })
+
+    it('gives only the packets in its ring', async () => {
+      const { one } = startAndReplace()
+      one.pollAll()
+      await turn()
+      expect(one.losses).to.deep.equal([])
+      one.expectFrom(0, FLOOD.slice(0, one.arrivals.length))
+    })
   })
 
   it('is woken if its sender has no room for a ring, and takes another way', async () => {

@@ -24,6 +24,11 @@ const TURN = 64
 const LONG = 16 * 1024
 /** How often `next` polls between two pauses. This takes as long as a quick answer. */
 const POLLS = 300
+/**
+ * Milliseconds for which a process id counts as that of a neighbour. No new process gets the id and fills its memory so soon.
+ * A probe before each copy would add a sixth to the time for 128 KiB.
+ */
+export const PROBE_LASTS = 10
 
 /** One other rank: the ring to it and from it, the packets that wait for room, and its wake-up pipe. */
 export class LocalPeer implements FastPath {
@@ -51,8 +56,9 @@ export class LocalPeer implements FastPath {
   #incoming: RingMemory | undefined
   #reader: RingReader | undefined
   #pipe: number | undefined
-  #readable: boolean | undefined
-  #pid = 0
+  /** The result of the latest probe, and until when it holds. */
+  #pid: number | undefined
+  #probeEnd = -Infinity
 
   constructor(peers: LocalPeers, rank: number, index: number) {
     const { segment } = peers
@@ -275,19 +281,22 @@ export class LocalPeer implements FastPath {
     return readOr('0', () => fs.readFileSync(`/proc/${states.facts(this.index).pid}/statm`, 'latin1')).startsWith('0')
   }
 
-  /** Its process, if this one may read its memory. */
+  /**
+   * Its process, if this one may read its memory. The neighbour may have died while this rank computed, and another process may have
+   * its process id by now. So this reads the probe again from time to time.
+   */
   get readablePid(): number | undefined {
-    if (this.#readable === undefined) {
-      const { states, native } = this.#segment
-      if (states.presence(this.index) !== Presence.attached) return undefined
-      const { pid, address, probe } = states.facts(this.index)
-      // Two words would do, but V8 moves small arrays.
-      const words = new Int32Array(32)
-      this.#pid = pid
-      this.#readable =
-        native.read(pid, address, new Uint8Array(words.buffer, 0, 8)) && words[0] === probe[0] && words[1] === probe[1]
-    }
-    return this.#readable ? this.#pid : undefined
+    const now = performance.now()
+    if (now < this.#probeEnd) return this.#pid
+    const { states, native } = this.#segment
+    if (this.#pid === undefined && states.presence(this.index) !== Presence.attached) return undefined
+    const { pid, address, probe } = states.facts(this.index)
+    // Two words would do, but V8 moves small arrays.
+    const words = new Int32Array(32)
+    const isReadable =
+      native.read(pid, address, new Uint8Array(words.buffer, 0, 8)) && words[0] === probe[0] && words[1] === probe[1]
+    this.#probeEnd = isReadable ? now + PROBE_LASTS : Infinity
+    return (this.#pid = isReadable ? pid : undefined)
   }
 
   close(): void {
@@ -359,7 +368,7 @@ export class LocalPeers {
     body: { bytes: new Uint8Array(0), offset: 0, owned: false, memory: undefined },
   }
   readonly #options: LocalPeersOptions
-  /** Other ranks read these random words to find out whether they may read this memory. V8 never moves arrays of more than 64 bytes. */
+  /** Other ranks read these random words to recognise this process. V8 never moves arrays of more than 64 bytes. */
   readonly #probe = new Int32Array(32).map(() => ownRandom() * 2 ** 32)
   #hasLeft = false
 
