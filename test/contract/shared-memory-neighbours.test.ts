@@ -21,6 +21,10 @@ const WITHOUT_READING: Native = { ...native, read: () => false }
 /** Several times what a ring holds. */
 const FLOOD = Array<number>(200).fill(20_000)
 
+function outlastProbe(): void {
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 2 * PROBE_LASTS)
+}
+
 class Rank extends Station {
   readonly memory: SharedMemory
 
@@ -139,9 +143,19 @@ describe('a neighbour in shared memory', () => {
     expect(zero.memory.expose(1, new Uint8Array(1 << 24))).to.equal(undefined)
   })
 
+  it('is still read long after the first copy', () => {
+    const [zero, one] = startBoth()
+    const source = new Uint8Array(100).fill(7)
+    for (const target of [new Uint8Array(100), new Uint8Array(100)]) {
+      expect(one.memory.pull(0, zero.memory.expose(1, source, true) ?? 0, target)).to.equal(true)
+      expect(target).to.deep.equal(source)
+      outlastProbe()
+    }
+  })
+
   describe('that has died, and whose process id another process has got,', () => {
     /** Rank 1 has already read the memory of rank 0. Then it computes, so it hears nothing of the death. */
-    function startAndReplace(): { readonly one: Rank; readonly written: readonly number[] } {
+    function startAndReplace(): { readonly zero: Rank; readonly one: Rank; readonly written: readonly number[] } {
       const written: number[] = []
       let isReplaced = false
       const zero = start(0)
@@ -156,8 +170,8 @@ describe('a neighbour in shared memory', () => {
       expect(one.memory.expose(0, new Uint8Array(1 << 24))).to.be.a('number')
       zero.flood(1)
       isReplaced = true
-      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 2 * PROBE_LASTS)
-      return { one, written }
+      outlastProbe()
+      return { zero, one, written }
     }
 
     it('gives no payload', () => {
@@ -173,11 +187,12 @@ describe('a neighbour in shared memory', () => {
     })
 
     it('gives only the packets in its ring', async () => {
-      const { one } = startAndReplace()
+      const { zero, one } = startAndReplace()
+      const inRing = FLOOD.length - zero.memory.queued(1)
       one.pollAll()
       await turn()
       expect(one.losses).to.deep.equal([])
-      one.expectFrom(0, FLOOD.slice(0, one.arrivals.length))
+      one.expectFrom(0, FLOOD.slice(0, inRing))
     })
   })
 
