@@ -6,6 +6,7 @@
  */
 import { MpiError } from '../errors.ts'
 import { unboxed } from '../unboxed.ts'
+import { defineField } from '../wire/error-fields.ts'
 import { checkArray, isTypedArray, type TypedArray } from '../wire/types.ts'
 import { checkCut, checkOp, checkPartition, place } from './arguments.ts'
 import { assign, copyOf, describeValue, sameType } from './array.ts'
@@ -370,7 +371,8 @@ function isFailure(value: unknown): value is OperatorFailure {
 /** The error with which the collective rejects; its cause is what the operator threw. */
 function errorOf(failure: OperatorFailure, operation: string): MpiError {
   const peer = failure.rank
-  const cause = Object.assign(new Error(failure.message), { name: failure.name, stack: failure.stack })
+  const cause = Object.assign(new Error(failure.message), { stack: failure.stack })
+  defineField(cause, 'name', failure.name, true)
   const text = `${operation}: ${failure.operator} threw on rank ${peer}: ${failure.message}`
   return new MpiError('ERR_RANK_FAILED', text, { operation, peer, cause })
 }

@@ -3,7 +3,18 @@ import { isInt32, unboxed } from '../unboxed.ts'
 import { memoryOf, type Memory } from './body.ts'
 import { defineField, emptyError } from './error-fields.ts'
 import { allocate, isRaw, over } from './payload.ts'
-import { HEAD_WORDS, KeyTexts, LONG_COUNT, MESSAGE_SHAPES, TREE_DEPTH, Tag, isKey, padded } from './tree.ts'
+import {
+  HEAD_WORDS,
+  KeyTexts,
+  LONG_COUNT,
+  MESSAGE_SHAPES,
+  TREE_DEPTH,
+  Tag,
+  isInherited,
+  isKey,
+  padded,
+} from './tree.ts'
+import type { KnownKeys } from './tree.ts'
 
 /** Between messages, so that none is kept in memory. */
 const NOTHING = memoryOf(Buffer.alloc(0))
@@ -38,7 +49,7 @@ export class TreeDecoder {
   #chunkWord = 0
   #chunkEnd = 0
   /** Those that the message has told, `#told` of them, and perhaps more of the last one. */
-  readonly #shapes: (readonly string[] | undefined)[] = Array.from({ length: MESSAGE_SHAPES }, () => undefined)
+  readonly #shapes: (KnownKeys | undefined)[] = Array.from({ length: MESSAGE_SHAPES }, () => undefined)
   #told = 0
   /** The objects so far, if one of them occurs again. */
   #objects: object[] | undefined = undefined
@@ -160,11 +171,15 @@ export class TreeDecoder {
     this.#textAt = end
   }
 
-  #object(keys: readonly string[], depth: number): unknown {
+  #object({ keys, hasInherited }: KnownKeys, depth: number): unknown {
     const { length } = keys
     this.#enter(length, depth)
     const object: Record<string, unknown> = {}
     this.#objects?.push(object)
+    if (hasInherited) {
+      for (const key of keys) defineField(object, key, this.#value(depth + 1), true)
+      return object
+    }
     // Each of these places meets the same key again and again where objects are alike: V8 stores quicker so than in a loop.
     if (length > 0) object[keys[0] as string] = this.#value(depth + 1)
     if (length > 1) object[keys[1] as string] = this.#value(depth + 1)
@@ -185,7 +200,9 @@ export class TreeDecoder {
     for (let i = 0; i < count; i++) {
       const key = this.#value(depth + 1)
       if (!isKey(key)) throw new Error('a key that no message carries')
-      object[key] = this.#value(depth + 1)
+      const value = this.#value(depth + 1)
+      if (isInherited(key)) defineField(object, key, value, true)
+      else object[key] = value
     }
     return object
   }
@@ -317,7 +334,7 @@ export class TreeDecoder {
     if (depth > TREE_DEPTH) throw new Error('it is nested too deep')
   }
 
-  #tell(bytes: number): readonly string[] {
+  #tell(bytes: number): KnownKeys {
     const at = this.#at
     this.#at += padded(bytes) / 8
     if (this.#at > this.#end) throw new Error('it ends within the value')
@@ -325,7 +342,7 @@ export class TreeDecoder {
     return (this.#shapes[this.#told++] = this.#texts.keysOf(this.#memory, 2 * at, bytes))
   }
 
-  #shape(index: number): readonly string[] {
+  #shape(index: number): KnownKeys {
     const keys = index < this.#told ? this.#shapes[index] : undefined
     if (keys === undefined) throw new Error('a shape that was not told')
     return keys

@@ -186,9 +186,9 @@ export class KeyTexts {
   #last: KnownKeys | undefined = undefined
 
   /** The keys whose text has `bytes` bytes from the word `at` on. Throws an `Error` when no `Shapes` has made it. */
-  keysOf({ words }: Memory, at: number, bytes: number): readonly string[] {
-    if (this.#last?.bytes === bytes && isAt(this.#last.words, words, at)) return this.#last.keys
-    return (this.#last = this.#find(words, at, bytes)).keys
+  keysOf({ words }: Memory, at: number, bytes: number): KnownKeys {
+    if (this.#last?.bytes === bytes && isAt(this.#last.words, words, at)) return this.#last
+    return (this.#last = this.#find(words, at, bytes))
   }
 
   #find(words: Int32Array, at: number, bytes: number): KnownKeys {
@@ -205,7 +205,8 @@ export class KeyTexts {
   }
 }
 
-interface KnownKeys extends Pick<Shape, 'keys' | 'words' | 'bytes'> {
+export interface KnownKeys extends Pick<Shape, 'keys' | 'words' | 'bytes'> {
+  readonly hasInherited: boolean
   /**
    * An object with these keys, if they are more than a few. V8 makes a hash table of an object that gets many keys one by one, unless it
    * knows such an object. The program's loops over hash tables take ten times as long.
@@ -217,7 +218,7 @@ function keysIn(words: Int32Array, bytes: number): KnownKeys {
   const keys = split(Buffer.from(words.buffer).toString('utf8', 0, bytes))?.map(asKey)
   if (keys === undefined || keys.length > SHAPE_KEYS || !keys.every(isKey)) throw new Error('no keys of a shape')
   const example = keys.length > FEW_KEYS ? Object.fromEntries(keys.map((key) => [key, 0])) : undefined
-  return { keys, words, bytes, example }
+  return { keys, words, bytes, hasInherited: keys.some(isInherited), example }
 }
 
 function isAt(some: Int32Array, words: Int32Array, at: number): boolean {
@@ -233,6 +234,14 @@ function asKey(text: string): string {
 /** True for what may be a key without changing the object's prototype. */
 export function isKey(key: unknown): key is string {
   return typeof key === 'string' && key !== '__proto__'
+}
+
+/**
+ * True for a key that all objects inherit, such as `constructor`. An assignment to it throws if the program has frozen
+ * `Object.prototype`, and loses the value if a library has put a setter there.
+ */
+export function isInherited(key: string): boolean {
+  return key in Object.prototype
 }
 
 /** Checks for properties that an object has besides its content. Getters of the value may run, and their errors are passed on. */

@@ -175,6 +175,11 @@ describe('zmpi', () => {
     expect(underNode('--frozen-intrinsics', '--input-type=module', '-e', text)).to.match(/^7 8\n/)
   })
 
+  it('works in a program that has frozen the prototypes of objects and errors @more', async () => {
+    const { code, stdout, stderr } = await zmpirun(['--no-label', '-n', '2', program('frozen-prototypes.mjs')])
+    expect([code, stdout], stderr).to.deep.equal([0, 'done\n'])
+  })
+
   it('names the option by which Node loads its modules, if that is turned off @more', () => {
     const printed = underNode('--no-experimental-require-module', program('deployed.mjs'))
     expect(printed).to.include('MpiError: zmpi needs require() of ES modules')

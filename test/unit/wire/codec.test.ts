@@ -441,6 +441,22 @@ describe('Codec', () => {
       }
     })
 
+    it('a key for which all objects inherit a setter, or a value that is read-only', () => {
+      const many = Object.fromEntries(Array.from({ length: 300 }, (_, i) => [`key ${i}`, i]))
+      for (const inherited of [{ set: () => {} }, { value: 0, writable: false }]) {
+        // oxlint-disable-next-line no-extend-native -- Libraries such as should.js do so.
+        Object.defineProperty(Object.prototype, 'should', { ...inherited, configurable: true })
+        try {
+          for (const others of [{}, { a: 1 }, many]) {
+            const value = { ...others, should: { should: 2 }, z: 3 }
+            expectCarried([value, { ...value }, Object.setPrototypeOf({ ...value }, null), value])
+          }
+        } finally {
+          Reflect.deleteProperty(Object.prototype, 'should')
+        }
+      }
+    })
+
     it('random values', () => {
       const random = new Random(4)
       const leaf = (): unknown =>
