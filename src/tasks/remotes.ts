@@ -90,7 +90,10 @@ export function createRemotes(
       // They may be getters of a class, as the signal of a Request is.
       const { chunkSize, signal, timeout, retries = defaults.retries, onProgress } = options
       const all = { chunkSize, signal, timeout, retries, onProgress }
-      return (isBounded) => new MapItems(task, source, all, dealer, isBounded)
+      return (isBounded) => {
+        checkStack(task)
+        return new MapItems(task, source, all, dealer, isBounded)
+      }
     }
     const map = (items: unknown, options?: MapOptions): Promise<unknown[]> => inOrder(prepare(items, options)(false))
     const completed = (items: unknown, options?: MapOptions) => asTheyCome(prepare(items, options))
@@ -98,6 +101,27 @@ export function createRemotes(
     return Object.assign(call, { run, map, completed })
   }
   return Object.fromEntries(names.map((name) => [name, remoteOf(name)]))
+}
+
+/** As arguments, they take 72 KB of the stack. V8 needs 40 KB to compile a function at its first call. */
+const STACK_FILLER = Array.from({ length: 9000 })
+/** A check of the stack takes as long as a call. So it comes only after so many calls and maps, or after so many milliseconds. */
+const [UNCHECKED, UNCHECKED_TIME] = [32, 1]
+const stackCheck = { unchecked: 0, due: 0 }
+
+/** Throws if the program's recursion has nearly filled the stack. An overflow within the dealer would leave its state half changed. */
+function checkStack(task: string): void {
+  const now = performance.now()
+  if (++stackCheck.unchecked < UNCHECKED && now < stackCheck.due) return
+  try {
+    Reflect.apply(Function.prototype, undefined, STACK_FILLER)
+  } catch {
+    throw new RangeError(
+      `the task ${task} was refused: the stack is nearly full; next: limit the depth of the recursion that calls it`,
+    )
+  }
+  stackCheck.unchecked = 0
+  stackCheck.due = now + UNCHECKED_TIME
 }
 
 /** Milliseconds. The program gets a warning if copies of arguments take so long in one turn of the event loop. */
@@ -144,6 +168,7 @@ class CallSource implements Source {
     const dealer = this.#dealer
     const { queueLimit, retries: usual = 0 } = this.#defaults
     refuseNested(task)
+    checkStack(task)
     return new Promise((resolve, reject) => {
       if (!dealer.admits(queueLimit)) {
         const text = `the task ${task} was refused: ${queueLimit} calls wait for a rank already (queueLimit)`

@@ -65,6 +65,11 @@ describe('a pool that a program starts', function () {
     expect([await ended, await stdout], await stderr).to.deep.equal([0, 'done\n'])
   })
 
+  it('goes on after a recursion that calls tasks has overflowed the stack @more', async () => {
+    const { ended, stdout, stderr } = start('', 'deep-recursion.js')
+    expect([await ended, await stdout], await stderr).to.deep.equal([0, 'done\n'])
+  })
+
   it('lets a minor garbage collection free the values of calls and maps that have ended @more', async () => {
     const { ended, stdout, stderr } = start('', 'young-garbage.js', { NODE_OPTIONS: '--expose-gc' })
     expect([await ended, await stdout], await stderr).to.deep.equal([0, 'done\n'])
