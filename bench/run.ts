@@ -51,8 +51,7 @@ export class Run {
     this.#works = works
     const { file, arguments: words, environment } = commandOf(works, contestant, ranks)
     this.#child = spawn(file, words, {
-      // Node 20 reads that file at each start, for 40 ms; no contestant has a use for it.
-      env: { ...process.env, NODE_EXTRA_CA_CERTS: undefined, ...environment },
+      env: { ...process.env, ...environment },
       stdio: ['pipe', 'pipe', 'pipe'],
     })
     // It may end without having read.

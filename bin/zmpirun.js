@@ -1,7 +1,9 @@
 #!/usr/bin/env node
 
-// An import of `node:fs` would load more. Node has this function since 20.16.
-if (process.getBuiltinModule === undefined) refuse(`Node ${process.version} is too old: install 20.19, 22.12 or later`)
+// Bun and Deno get another message from the launcher.
+const { node, bun, deno } = process.versions
+if (Number.parseInt(node) < 26 && !bun && !deno) refuse(`Node v${node} is too old: install Node 26 or later`)
+// An import of `node:fs` would load more.
 const { existsSync } = process.getBuiltinModule('node:fs')
 const isBuilt = existsSync(new URL('../dist/lib/launcher/main.js', import.meta.url))
 const { main } = await (isBuilt ? import('../dist/lib/launcher/main.js') : import(findLauncher()))

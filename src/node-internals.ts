@@ -3,12 +3,8 @@
  * effects. Each function says why there is no other way. A test fails if a new version of Node changes one of them.
  */
 import type { Session } from 'node:inspector'
-import Module from 'node:module'
 import type { Socket } from 'node:net'
 import { createContext, runInContext, Script } from 'node:vm'
-
-/** `node:worker_threads` has this, too, but would delay the start of each rank by 5 ms. Node marks functions that a worker thread must not call. */
-export const isMainThread: boolean = (process.chdir as { readonly disabled?: boolean }).disabled !== true
 
 type React = (promise: Promise<unknown>, take: (value: unknown) => void) => void
 
@@ -89,44 +85,6 @@ export function watchModule(url: string): void {
   if (/--(import|(experimental-)?loader)\b/.test(options)) void import(url, { with: { type: 'json' } }).catch(() => {})
   if (process.env['WATCH_REPORT_DEPENDENCIES'] !== undefined && process.connected)
     process.send?.({ 'watch:import': [url] })
-}
-
-/** The parts of `node:module` that are used here. */
-interface CommonJs {
-  readonly _extensions: Record<string, (module: CommonJsModule, file: string) => void>
-  _resolveFilename: (request: string, parent: { filename?: string } | undefined, ...more: unknown[]) => string
-}
-
-interface CommonJsModule {
-  readonly _compile: (source: string, file: string, format: string) => void
-}
-
-/**
- * Lets `require` load TypeScript files, and find modules elsewhere. Before Node 24, no documented hook serves `require`.
- *
- * @param compile returns the JavaScript of a file
- * @param find returns the file of a module that was not found, or undefined
- */
-export function extendRequire(
-  compile: (file: string) => { readonly source: string; readonly format: string },
-  find: (request: string, importer: string, error: unknown) => string | undefined,
-): void {
-  const commonJs = Module as unknown as CommonJs
-  for (const extension of ['.ts', '.cts', '.mts'])
-    commonJs['_extensions'][extension] = (module, file) => {
-      const { source, format } = compile(file)
-      module['_compile'](source, file, format)
-    }
-  const resolve = commonJs['_resolveFilename']
-  commonJs['_resolveFilename'] = (request, parent, ...more) => {
-    try {
-      return resolve(request, parent, ...more)
-    } catch (error) {
-      const file = find(request, parent?.filename ?? process.argv[1] ?? '', error)
-      if (file === undefined) throw error
-      return file
-    }
-  }
 }
 
 interface RemoteValue {

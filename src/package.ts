@@ -21,8 +21,7 @@ export const version: string = '0.1.0'
  */
 export function loadLate(from: string, path: string): unknown {
   try {
-    // Node 22.12 warns of `require` for an ES module, unless the caller is in node_modules. A linked zmpi is not.
-    return createRequire(new URL('node_modules/zmpi.js', from))(`../${path}`)
+    return createRequire(from)(path)
   } catch (error) {
     refuseBundle(from, path, error)
     refuseOtherRuntime()

@@ -13,4 +13,4 @@ const link = {
   receive: (): Promise<unknown> => inbox.receive(),
 }
 await (isChild ? follow : lead)(link, parseTasks(words))
-if (isChild) process.disconnect()
+if (isChild) process.disconnect?.()

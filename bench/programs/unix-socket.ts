@@ -15,7 +15,7 @@ function overSocket(socket: Socket): Link {
   const length = Buffer.alloc(LENGTH_BYTES)
   let target = length
   let filled = 0
-  socket.on('data', (chunk) => {
+  socket.on('data', (chunk: Buffer) => {
     let at = 0
     while (at < chunk.length) {
       const copied = chunk.copy(target, filled, at)

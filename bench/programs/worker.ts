@@ -8,7 +8,7 @@ const other = parentPort ?? new Worker(new URL(import.meta.url), { argv: words }
 const inbox = new Inbox()
 other.on('message', (value: unknown) => inbox.arrive(value))
 const link = {
-  send: (value: unknown): void => other.postMessage(value),
+  send: (value: unknown): void => other.postMessage(value, []),
   receive: (): Promise<unknown> => inbox.receive(),
 }
 await (isMainThread ? lead : follow)(link, parseTasks(words))

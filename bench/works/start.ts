@@ -132,8 +132,7 @@ export const START_TARGETS: readonly Target[] = [
     title: 'a word round 4 ranks, in TypeScript',
     works: ['ring-typescript'],
     ratio: ['zmpi', 'mpi4py'],
-    // Older Nodes have no hooks in the program's own thread.
-    atMost: Number.parseInt(process.versions.node) === 20 ? 1.2 : 1,
+    atMost: 1,
   },
   { title: 'a word round 4 ranks, in JavaScript', works: ['ring-javascript'], ratio: ['zmpi', 'mpi4py'], atMost: 0.9 },
   // On most machines 25 ms.

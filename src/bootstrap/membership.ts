@@ -2,10 +2,10 @@
 import { existsSync } from 'node:fs'
 import { Socket } from 'node:net'
 import { dirname, join } from 'node:path'
+import { isMainThread } from 'node:worker_threads'
 import { MpiError } from '../errors.ts'
 import { installationOf } from '../package.ts'
 import { ControlClient, isSocket, type Entry, type Network } from '../protocol/control.ts'
-import { isMainThread } from '../node-internals.ts'
 import type { RankEnvironment } from '../protocol/environment.ts'
 import { connectToAgent, isWindows, readLink, readNetwork, writeLink } from '../protocol/windows.ts'
 

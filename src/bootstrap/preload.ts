@@ -4,8 +4,9 @@
  * file, too. It loads as little as possible, because it delays every start.
  */
 import { writeSync } from 'node:fs'
+import { isMainThread } from 'node:worker_threads'
 import { leadProcessGroup } from '../transport/native.ts'
-import { isMainThread, waitForWrites } from '../node-internals.ts'
+import { waitForWrites } from '../node-internals.ts'
 import { LAST_WORDS_MARKER } from '../protocol/environment.ts'
 
 /** Writes the marker before Node prints the stack trace, which it does after the last `exit` listener. */

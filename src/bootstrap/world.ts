@@ -2,6 +2,7 @@
  * Creates `world` and `self` from the environment. Transports and matching are loaded by the first operation, because many programs
  * start ranks that never communicate.
  */
+import { isMainThread } from 'node:worker_threads'
 import { parseAlgorithms, type Algorithms } from '../collectives/select.ts'
 import { checkOptions, limitsOf } from '../comm/arguments.ts'
 import type { Communicator } from '../comm/communicator.ts'
@@ -17,7 +18,6 @@ import type * as Direct from './direct.ts'
 import type * as Engines from './engine.ts'
 import { loadLate, shareInProcess } from '../package.ts'
 import type { RankMessage } from '../protocol/control.ts'
-import { isMainThread } from '../node-internals.ts'
 import { bufferBytes, readEnvironment } from '../protocol/environment.ts'
 import type { SavingOrder } from '../protocol/saving.ts'
 import type { Membership } from './membership.ts'

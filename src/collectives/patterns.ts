@@ -23,7 +23,7 @@ export async function swapWithAll(
   own: unknown,
   valueFor: (destination: number) => unknown = () => own,
 ): Promise<unknown[]> {
-  // Node 26 would make an array of doubles from `undefined`, and whole numbers would become doubles: see unboxed.ts.
+  // V8 would make an array of doubles from `undefined`, and whole numbers would become doubles: see unboxed.ts.
   const values: unknown[] = Array.from({ length: channel.size }, () => null)
   values[channel.rank] = own
   await exchangeWithAll(

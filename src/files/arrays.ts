@@ -458,7 +458,7 @@ function blockIn(
 
 /** Bytes to read at a time. */
 const READ = 1024 * 1024
-/** The same if all of them are needed. Node reads less than 2 GiB at once, and a view of Node 20 has at most 4 GiB. */
+/** The same if all of them are needed. Node reads less than 2 GiB at once. */
 const MOST_BYTES = 2 ** 30
 
 /** Reads a block, with what lies between its elements. */

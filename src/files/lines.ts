@@ -332,7 +332,7 @@ function textFile(
   return { begin, size, encoding, pieces, countLines, errorAt, texts, share }
 }
 
-/** Closes the files of iterators that the program has dropped before their end. Node 26 throws if it collects an open file. */
+/** Closes the files of iterators that the program has dropped before their end. Node throws if it collects an open file. */
 const dropped = new FinalizationRegistry<AsyncGenerator<unknown, void>>((lists) => void lists.return().catch(() => {}))
 
 /** Iterates over the elements of lists. An async generator would take twice as long for each of them. */

@@ -125,11 +125,7 @@ const NOTABLE = 0.02
 export function joinRecordings(recordings: readonly Recording[]): Timeline {
   const worldRanks = new Map<string, number[]>()
   for (const { rank, communicators } of recordings)
-    for (const { id, rank: own } of communicators) {
-      const members = worldRanks.get(id) ?? []
-      members[own] = rank
-      worldRanks.set(id, members)
-    }
+    for (const { id, rank: own } of communicators) worldRanks.getOrInsert(id, [])[own] = rank
   const operations = recordings.map((recording) => ({ rank: recording.rank, calls: recording.calls(worldRanks) }))
   const transfers = matchMessages(operations)
   const collectives = matchCollectives(operations)
@@ -195,9 +191,7 @@ function matchMessages(ranks: readonly RankCalls[]): MessageTransfer[] {
       if (peer === undefined || call.count === 0 || (operation !== 'send' && operation !== 'receive')) continue
       const [source, destination] = operation === 'send' ? [rank, peer] : [peer, rank]
       const key = `${source} ${destination} ${tag} ${communicator}`
-      const channel = channels.get(key) ?? { source, destination, send: [], receive: [] }
-      channels.set(key, channel)
-      channel[operation].push(call)
+      channels.getOrInsert(key, { source, destination, send: [], receive: [] })[operation].push(call)
     }
   const transfers: MessageTransfer[] = []
   for (const { source, destination, send: sent, receive: received } of channels.values()) {
@@ -222,11 +216,8 @@ function matchCollectives(ranks: readonly RankCalls[]): Map<number, TimedCall>[]
   for (const { rank, calls } of ranks)
     for (const call of calls) {
       if (!isCollectiveCall(call.operation)) continue
-      const members = byCommunicator.get(call.communicator) ?? new Map<number, TimedCall[]>()
-      byCommunicator.set(call.communicator, members)
-      const own = members.get(rank) ?? []
-      members.set(rank, own)
-      own.push(call)
+      const members = byCommunicator.getOrInsertComputed(call.communicator, () => new Map())
+      members.getOrInsert(rank, []).push(call)
     }
   const collectives: Map<number, TimedCall>[] = []
   for (const members of byCommunicator.values()) {

@@ -196,8 +196,6 @@ const REMEDIES: Readonly<
   ],
   'if $1 is a type, write type before it: import type { $1 } or export type { $1 }':
     /^(?!.*\.[cm]?js:\d+\n)[^]*(?:requested module '.+\.[cm]?ts' does not provide an export named|Named export) '(\w+)'/,
-  'Node knows no using before version 24: write const, and call free() in a finally block':
-    /^\s*(?:await )?using \w+ =.*\n[^]*SyntaxError: Unexpected identifier/m,
   [`zmpi has these modules: ${Object.keys(MODULES).join(', ')}`]:
     /Package subpath '.*' is not defined by .*\/zmpi\/package\.json/,
   "an import names the whole file: write '$1'": /Did you mean to import "([^"]+)"/,
@@ -344,7 +342,7 @@ export function adviceAfterExit(
     return origin === undefined
       ? 'the error names no line of the program; --log-level debug shows what happened before it'
       : `it comes from the package ${origin}, and names no line of the program: see where that uses it`
-  // Node has printed the line that awaits since version 22.
+  // Node prints the line that awaits.
   if (code === 13 && NODE_COMMAND.test(command) && (lines.length === 0 || lines.at(-1)?.trim() === '^'))
     return 'a script of Node ends so when it awaits a promise that nothing will settle'
   const signal = (code ?? 0) - 128

@@ -282,8 +282,7 @@ function merge(activities: readonly RankActivity[]): TableRow[] {
   const rows = new Map<string, TableRow>()
   for (const { rank, host, what, site, seconds } of activities) {
     const key = `${what.replace(PEER, '$1')} at ${site}`
-    const row = rows.get(key) ?? { ranks: [], hosts: new Set<string>(), what, peers: [], site, seconds }
-    rows.set(key, row)
+    const row = rows.getOrInsert(key, { ranks: [], hosts: new Set(), what, peers: [], site, seconds })
     row.ranks.push(rank)
     row.hosts.add(host)
     row.peers.push(Number(PEER.exec(what)?.[2]))

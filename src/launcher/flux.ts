@@ -39,9 +39,8 @@ export function parseResources(text: string): HostEntry[] {
   const hosts = new Map<string, { readonly broker: number; readonly cores: Set<number> }>()
   for (const [index, { broker, cores }] of brokers.entries()) {
     const name = names[index] as string
-    const host = hosts.get(name) ?? { broker, cores: new Set() }
+    const host = hosts.getOrInsert(name, { broker, cores: new Set() })
     for (const core of numbersOf(cores)) host.cores.add(core)
-    hosts.set(name, host)
   }
   return [...hosts].map(([name, { broker, cores }]) => ({ name, slots: cores.size, broker }))
 }

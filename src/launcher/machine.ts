@@ -126,7 +126,7 @@ const OF_NEIGHBOUR = 1
 const OF_CONNECTION = 3
 /** Threads of a Node process; of another one, at least one. */
 const THREADS = 11
-/** MiB that an idle rank of Node does not share with others. From Node 20 to 26, it takes 14 to 23. */
+/** MiB that an idle rank of Node does not share with others. It took up to 23 in trials. */
 const IDLE_MEMORY = 24
 
 /** Refuses a job that cannot start. Returns a warning if memory hardly suffices, or if it fails as soon as every rank talks to every other. Pure. */

@@ -143,7 +143,7 @@ export function unawaitedWarnings(ranks: readonly Pick<RankRecord, 'rank' | 'far
   const callers = new Map<string, number[]>()
   for (const { rank, farewell } of ranks)
     for (const call of new Set(farewell?.type === 'ended' ? farewell.unawaited : []))
-      callers.set(call, [...(callers.get(call) ?? []), rank])
+      callers.getOrInsert(call, []).push(rank)
   const warnings = [...callers].map(
     ([call, who]) => `${call}: nothing waited for its result (${ranksText(who)}); is an \`await\` missing before it?`,
   )
@@ -343,7 +343,7 @@ const HOST_REMEDIES: Readonly<Record<string, RegExp>> = {
   'correct the user name, or let the host know your key: ssh-copy-id $TARGET': /Permission denied/,
   'if you expect the new key, remove the old one by the command above': /Host key for .* has changed/,
   'log in once and confirm the key of the host: $LOGIN': /Host key verification failed/,
-  'install Node there at the same path as here': /has Node \S+, zmpi needs|node not found/,
+  'install Node 26 or later there, at the same path as here': /has Node \S+, zmpi needs|node not found/,
   'create it there, or name one that every host has: --wdir DIR': /--wdir .*: not a directory/,
   'copy it to the same path there, or run it from a directory that all hosts share': /program .* not found/,
   [`if the login there takes long, allow more seconds: ZMPI_START_TIMEOUT=120${BY_HAND}`]: /has not answered within/,

@@ -38,7 +38,7 @@ export class Roster {
     for (const rank of ranks) {
       const at = this.#addresses.get(rank)
       if (at !== undefined) this.#tell(asker, at)
-      else if (!this.#departed.has(rank)) this.#asking.set(rank, (this.#asking.get(rank) ?? new Set()).add(asker))
+      else if (!this.#departed.has(rank)) this.#asking.getOrInsert(rank, new Set()).add(asker)
     }
   }
 

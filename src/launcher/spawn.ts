@@ -188,12 +188,12 @@ const MOST_KEPT = 2000
 
 /**
  * The directory in which Node keeps the compiled code of ranks for later jobs, so a short program in TypeScript takes a third less
- * computing. Undefined before Node 24, which gains little, where the user has another, wants none, or measures coverage, which it makes less
- * precise, and if it cannot be made: Node would try for ever.
+ * computing. Undefined if the user has another, wants none, or measures coverage, which the cache makes less precise. Also undefined
+ * if it cannot be made, because Node would try for ever.
  */
 export function codeCache(environment: NodeJS.ProcessEnv): string | undefined {
   const names = ['NODE_COMPILE_CACHE', 'NODE_DISABLE_COMPILE_CACHE', 'NODE_V8_COVERAGE']
-  if (Number.parseInt(process.versions.node) < 24 || names.some((name) => environment[name])) return undefined
+  if (names.some((name) => environment[name])) return undefined
   const directory = cacheDirectory(environment, 'code')
   return readOr(undefined, () => {
     if (directory !== undefined) makeDirectory(directory, 0o700)

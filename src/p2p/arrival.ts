@@ -164,7 +164,6 @@ export class Transfer {
   #allocate(): Uint8Array {
     const { type, bytes } = this.arrival
     const target = this.isDirect ? this.#target : undefined
-    // Under Node 20, the whole target may have more bytes than a view.
     if (target !== undefined)
       return new Uint8Array(target.buffer, target.byteOffset, Math.min(bytes, target.byteLength))
     const { value, memory } = allocate(type, bytes)

@@ -89,9 +89,7 @@ export class FailedCalls {
   }
 
   #add(process: number, context: number, call: number, absence: Absence): FailedCall {
-    const calls = this.#calls.get(context) ?? new Map<number, FailedCall>()
-    const failed = calls.get(call) ?? { absence, processes: new Set() }
-    this.#calls.set(context, calls.set(call, failed))
+    const failed = this.#calls.getOrInsert(context, new Map()).getOrInsert(call, { absence, processes: new Set() })
     failed.processes.add(process)
     this.#onFailed(process, context, call)
     return failed

@@ -195,9 +195,8 @@ export class MatchList<E extends Envelope> extends EntryList<E> {
 function addCount(counts: EnvelopeCounts, entry: Envelope, step: number): void {
   const { context, source, tag } = entry
   const name = nameOf(entry)
-  const ofContext = counts.get(context) ?? new Map<string, EnvelopeCount>()
-  const kind = ofContext.get(name) ?? { source, tag, count: 0 }
-  counts.set(context, ofContext.set(name, kind))
+  const ofContext = counts.getOrInsertComputed(context, () => new Map())
+  const kind = ofContext.getOrInsert(name, { source, tag, count: 0 })
   kind.count += step
   if (kind.count === 0) ofContext.delete(name)
 }

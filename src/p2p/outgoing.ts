@@ -1,7 +1,6 @@
 /** Sends that have not left at once, how long they wait, and the memory in which their payloads wait. */
 import type { Transport } from '../transport/transport.ts'
 import { newBytes, writePieces } from '../wire/new-memory.ts'
-import { checkBytes } from '../wire/payload.ts'
 import { byteLengthOf } from '../wire/types.ts'
 import type { CallSite, DescribedSend, Scope } from './operation.ts'
 import type { Outstanding } from './waits.ts'
@@ -151,7 +150,6 @@ export class SendBuffer {
     const pieces = [body, ...rest]
     let length = 0
     for (const { byteLength } of pieces) length += byteLength
-    checkBytes(length)
     return writePieces(this.#memory(length), pieces)
   }
 

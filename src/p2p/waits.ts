@@ -138,8 +138,7 @@ export class OperationsByCall<O> {
   }
 
   #file(index: Map<unknown, Set<O>>, operation: O): void {
-    const key = this.#keyOf(operation)
-    index.set(key, (index.get(key) ?? new Set<O>()).add(operation))
+    index.getOrInsertComputed(this.#keyOf(operation), () => new Set()).add(operation)
   }
 }
 
@@ -204,8 +203,7 @@ export class MemoryInUse<O> {
   }
 
   #file(use: Use<O>): void {
-    const known = this.#index.get(use.buffer) ?? { uses: [], longest: 0 }
-    this.#index.set(use.buffer, known)
+    const known = this.#index.getOrInsert(use.buffer, { uses: [], longest: 0 })
     known.uses.splice(firstAfter(known.uses, use.start), 0, use)
     known.longest = Math.max(known.longest, use.end - use.start)
   }

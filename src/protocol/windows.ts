@@ -75,8 +75,7 @@ export function acceptRanks(path: string, accept: (socket: Socket, write?: Write
   const meet = (socket: Socket, greeting: Buffer): void => {
     const end = greeting.indexOf('\n')
     const [process = '', use] = greeting.toString('latin1', 0, end).split(' ')
-    const spoken = messages.get(process) ?? new PassThrough()
-    messages.set(process, spoken)
+    const spoken = messages.getOrInsertComputed(process, () => new PassThrough())
     if (use === 'hears') return void spoken.pipe(socket.unref())
     socket.pause()
     accept(socket, (bytes) => {
@@ -89,7 +88,7 @@ export function acceptRanks(path: string, accept: (socket: Socket, write?: Write
   }
   const server = createServer((socket) => {
     socket.on('error', () => {})
-    socket.once('data', (greeting) => meet(socket, greeting))
+    socket.once('data', (greeting: Buffer) => meet(socket, greeting))
   })
   return server.listen(address)
 }

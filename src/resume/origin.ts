@@ -154,8 +154,7 @@ function readersOf(views: readonly (View | undefined)[], hosts: readonly number[
   const candidates = new Map<string, number[]>()
   for (const [leader, view] of views.entries()) {
     const ranks = [...hosts.keys()].filter((rank) => hosts[rank] === hosts[leader])
-    for (const name of view?.names ?? [])
-      if (isPart(name)) candidates.set(name, [...(candidates.get(name) ?? []), ...ranks])
+    for (const name of view?.names ?? []) if (isPart(name)) candidates.getOrInsert(name, []).push(...ranks)
   }
   const readers = new Map<string, number>()
   for (const [name, ranks] of candidates) {

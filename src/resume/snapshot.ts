@@ -291,9 +291,8 @@ class Inspection {
     if (types.isSharedArrayBuffer(buffer) || sharedMemory.has(buffer)) throw this.#unsavable('in shared memory')
     if (!(view instanceof DataView) && arrayTypeOf(view) === undefined)
       throw this.#unsavable(`an instance of ${view.constructor.name}`)
-    const views = this.#views.get(buffer) ?? []
+    const views = this.#views.getOrInsert(buffer, [])
     if (byteLength > 0) views.push({ steps: [...this.#steps], view })
-    this.#views.set(buffer, views)
     if (this.#rows === undefined) return
     const isDivided = this.#steps.length === 1 && typeof this.#rows[this.#steps[0] as string] === 'number'
     if (!isDivided) this.digest = crc32(bytesOfView(view), this.digest)

@@ -1,5 +1,4 @@
 /** The part of this rank on disk: copies the state, and has a worker thread write it. */
-import { constants } from 'node:buffer'
 import { closeSync, openSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { Worker } from 'node:worker_threads'
@@ -110,8 +109,6 @@ export class Storage {
     if (!this.#writes) return Promise.resolve({ common, isChanged: false })
     const bytes = content.rest[1]
     try {
-      if (bytes > constants.MAX_LENGTH)
-        throw new RangeError(`its state has ${bytes} bytes; legal: 4 GiB under Node 20, so use more ranks or Node 22`)
       copy(this.#memory)
     } catch (error) {
       return Promise.resolve({ common, isChanged: true, problem: (error as Error).message })

@@ -109,10 +109,9 @@ function completeVersions(parts: readonly StatePart[]): StatePart[][] {
   const versions = new Map<string, StatePart[]>()
   for (const part of parts) {
     const key = `${part.version} ${part.run}`
-    const version = versions.get(key) ?? []
+    const version = versions.getOrInsert(key, [])
     // If one part is enough, each host has a copy.
     version[part.parts === 1 ? 0 : part.rank] = part
-    versions.set(key, version)
   }
   return [...versions.values()]
     .filter((version) => Object.keys(version).length === version.at(-1)?.parts)

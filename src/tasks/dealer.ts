@@ -128,7 +128,7 @@ export class Dealer {
   get runningText(): string {
     const ranks = new Map<string, Set<number>>()
     for (const { worker, works } of this.#workers.values())
-      for (const { source } of works) ranks.set(source.task, (ranks.get(source.task) ?? new Set()).add(worker.rank))
+      for (const { source } of works) ranks.getOrInsert(source.task, new Set()).add(worker.rank)
     const texts = [...ranks].map(
       ([task, all]) => `the task ${task} runs on ${ranksText([...all].toSorted((a, b) => a - b))}`,
     )

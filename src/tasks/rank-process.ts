@@ -100,7 +100,7 @@ export class RankProcess implements Worker {
     this.#server = createServer((socket) => {
       this.#server.close()
       this.#socket = socket.unref()
-      socket.on('data', (bytes) => this.connection.receive(bytes)).on('error', () => (this.#hasUnread = true))
+      socket.on('data', (bytes: Buffer) => this.connection.receive(bytes)).on('error', () => (this.#hasUnread = true))
       for (const bytes of this.#unsent.splice(0)) writeTo(socket, bytes)
     })
     // In a worker of node:cluster, the primary would listen otherwise.

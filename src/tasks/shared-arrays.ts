@@ -1,5 +1,4 @@
 /** Arrays that ranks share: as memory on one host, or by calls on any hosts. */
-import { constants } from 'node:buffer'
 import { inspect } from 'node:util'
 import type { Elements } from '../protocol/control.ts'
 import { LARGE } from '../protocol/enclosure.ts'
@@ -50,7 +49,7 @@ export async function sharedArray<A extends TypedArray>(
     releases.set(own.buffer, () => void (own as Float64Array).fill(0))
     return own
   }
-  const bytes = bytesToMap(type.BYTES_PER_ELEMENT, length)
+  const bytes = Math.max(1, length * type.BYTES_PER_ELEMENT)
   const call = `sharedArray(${type.name}, ${length})`
   const { file, memory, obstacle } = await share(call, communicator, { bytes })
   closeFile(file)
@@ -119,7 +118,7 @@ async function shareElements<A extends TypedArray>(
 ): Promise<Access<A>> {
   if (!isSharedBy(communicator)) return inMemory(new type(length))
   const size = type.BYTES_PER_ELEMENT
-  const bytes = bytesToMap(size, length)
+  const bytes = Math.max(1, length * size)
   const call = `remoteArray(${type.name}, ${length})`
   const { members, file: mapped, words, memory } = await share(call, communicator, { hasWords: true, bytes })
   closeFile(mapped)
@@ -219,15 +218,6 @@ function joined<A extends TypedArray>(parts: readonly A[], type: TypedArrayConst
     at += part.length
   }
   return whole
-}
-
-/** Node 20 ends its process if an addon gives it more memory than a Buffer may have. */
-function bytesToMap(size: number, length: number): number {
-  const most = Math.floor(constants.MAX_LENGTH / size)
-  if (length <= most) return Math.max(1, length * size)
-  throw new RangeError(
-    `length is ${length}; legal: up to ${most} in this Node.js, because ranks share the array; take several arrays`,
-  )
 }
 
 function checkArray(type: unknown, length: number): void {

@@ -151,7 +151,7 @@ function jobSettings(file: string, settings: Partial<LaunchSettings>): LaunchSet
   const loading = ownOptions(LOADING_OPTION).map((option) => locatePreload(option, workingDirectory))
   const options = [given, ...loading.map(quote)].join(' ').trim()
   const module = pathToFileURL(file).href
-  // Node 20 refuses these in NODE_OPTIONS. Other hosts may have their Node elsewhere.
+  // In NODE_OPTIONS, these would also reach the processes that tasks start. Other hosts may have their Node elsewhere.
   const profiling = (hosts ?? hostfile) === undefined ? ownOptions(PROFILING_OPTION) : []
   const command =
     profiling.length === 0

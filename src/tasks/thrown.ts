@@ -232,7 +232,7 @@ function isCarried(value: unknown): boolean {
 
 /** Also of another realm, as of `node:vm`. */
 function isError(value: unknown): value is Error {
-  return types.isNativeError(value) || readOr(false, () => value instanceof Error)
+  return Error.isError(value) || readOr(false, () => value instanceof Error)
 }
 
 function isPlain(value: unknown): value is object {

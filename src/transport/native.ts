@@ -5,8 +5,8 @@
 import { closeSync, existsSync, openSync, readdirSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import { join } from 'node:path'
+import { isMainThread } from 'node:worker_threads'
 import { installationOf, shareInProcess } from '../package.ts'
-import { isMainThread } from '../node-internals.ts'
 import { askForHugePagesBy, HUGE_BYTES } from '../wire/new-memory.ts'
 
 /** The largest ordinary page of any system. */
@@ -217,7 +217,7 @@ export function warningOfOtherSystem(): string | undefined {
 }
 
 /** The version of koffi whose binary is loaded directly. A test compares it with package.json. */
-export const KOFFI_VERSION = '3.3.4'
+export const KOFFI_VERSION = '3.5.1'
 
 /**
  * Loads koffi's binary from where npm puts it, in or beside this package. `require` would take ten times as long, because it also loads

@@ -1,5 +1,5 @@
 /**
- * Compiles TypeScript files that Node cannot run: any file on Node 20, and elsewhere those that have more than types, such as `enum`.
+ * Compiles TypeScript files that Node cannot run, such as those that have an `enum`.
  *
  * Loading the compiler takes longer than most files, so the JavaScript is kept in the user's cache directory, by a hash of all that it
  * depends on. Several processes may read and write there at the same time.
@@ -12,10 +12,10 @@ import { pathToFileURL } from 'node:url'
 import { compileFunction } from 'node:vm'
 import { cacheDirectory, makeDirectory } from '../directories.ts'
 
-export type ModuleFormat = 'module' | 'commonjs'
+type ModuleFormat = 'module' | 'commonjs'
 
 /** The version of swc. Another one may compile differently. */
-export const SWC_VERSION = '1.16.2'
+export const SWC_VERSION = '1.16.32'
 /** Most files that are kept. */
 const MOST_KEPT = 1000
 

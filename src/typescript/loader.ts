@@ -1,45 +1,61 @@
 /** Preloaded into ranks whose program is TypeScript, or cannot find zmpi: finds and loads its modules. */
-import { existsSync, readFileSync } from 'node:fs'
-import Module, { register } from 'node:module'
-import { dirname, resolve } from 'node:path'
+import { readFileSync, statSync } from 'node:fs'
+import {
+  createRequire,
+  registerHooks,
+  setSourceMapsSupport,
+  type LoadHookSync,
+  type ResolveHookSync,
+} from 'node:module'
 import { fileURLToPath, pathToFileURL } from 'node:url'
-import { extendRequire } from '../node-internals.ts'
-import { compileFile, hasSourceMap, needsCompiler } from './compile.ts'
-import * as hooks from './hooks.ts'
+import { readOr } from '../errors.ts'
+import { compileFile, hasSourceMap, knownFormat, needsCompiler } from './compile.ts'
 
-/** Since Node 22.15. */
-const { registerHooks } = Module as { readonly registerHooks?: (hooks: object) => void }
+const TYPESCRIPT = /^file:[^?#]*\.[cm]?ts(?:[?#]|$)/
 
-/** A relative path to a script. */
-const RELATIVE_PATH = /(['"])(\.{1,2}\/[^'"\n]+\.[cm]?)[jt]s\1/g
-
-/** Whether the compiler changes the lines of a program, or of a TypeScript file that it names. */
-function hasOtherLines(program: string): boolean {
-  const files = new Set([program])
-  for (const file of files) {
-    if (!/\.[cm]?ts$/.test(file) || !existsSync(file)) continue
-    const source = readFileSync(file, 'utf8')
-    if (needsCompiler(source)) return true
-    for (const [, , path = ''] of source.matchAll(RELATIVE_PATH)) files.add(resolve(dirname(file), `${path}ts`))
+const resolve: ResolveHookSync = (specifier, context, nextResolve) => {
+  try {
+    return nextResolve(specifier, context)
+  } catch (error) {
+    const url = elsewhere(specifier, context.parentURL, error)
+    if (url === undefined) throw error
+    return { url, shortCircuit: true }
   }
-  return false
 }
 
-if (registerHooks !== undefined) registerHooks(hooks)
-else {
-  // The hooks run in a thread of their own, which cannot tell this one that a file has a source map.
-  if (hasOtherLines(process.argv[1] ?? '')) hooks.useSourceMaps()
-  register('../typescript/hooks.js', import.meta.url)
+const load: LoadHookSync = (url, context, nextLoad) => {
+  // Those of packages are left to a loader that takes them, such as tsx. Node refuses them.
+  if (!TYPESCRIPT.test(url) || url.includes('/node_modules/')) return nextLoad(url, context)
+  const file = fileURLToPath(url)
+  const text = readFileSync(file, 'utf8')
+  // Node removes types by itself, unless the user has turned that off.
+  if (process.features.typescript === 'strip' && knownFormat(file, text) === 'module' && !needsCompiler(text))
+    return nextLoad(url, { ...context, format: 'module-typescript' })
+  const { source, format } = compileFile(file, text)
+  // Stacks then show the lines of the sources. To read the maps of packages would take time.
+  if (hasSourceMap(source)) setSourceMapsSupport(true, { nodeModules: false })
+  return { format, source, shortCircuit: true }
 }
-if (hooks.NEEDS_REQUIRE)
-  extendRequire(
-    (file) => {
-      const compiled = compileFile(file, readFileSync(file, 'utf8'))
-      if (hasSourceMap(compiled.source)) hooks.useSourceMaps()
-      return compiled
-    },
-    (specifier, importer, error) => {
-      const url = hooks.elsewhere(specifier, pathToFileURL(importer).href, error)
-      return url && fileURLToPath(url)
-    },
-  )
+
+/** TypeScript lets an import leave these out. */
+const ENDINGS = ['.ts', '.js', '/index.ts', '/index.js']
+
+/**
+ * Where a module is that was not found: `./file.ts` for `./file.js`, or for `./file` in TypeScript, and this zmpi for a program that
+ * has none.
+ */
+function elsewhere(specifier: string, from: string | undefined, error: unknown): string | undefined {
+  const { code } = error as NodeJS.ErrnoException
+  if (!/^(?:ERR_)?(?:MODULE_NOT_FOUND|UNSUPPORTED_DIR_IMPORT)$/.test(String(code))) return undefined
+  if (/^zmpi(?:\/|$)/.test(specifier)) return pathToFileURL(createRequire(import.meta.url).resolve(specifier)).href
+  const [, path, query] = /^((?:\.{0,2}\/|\.{1,2}$|file:)[^?#]*)(.*)$/.exec(specifier) ?? []
+  if (path === undefined) return undefined
+  const importer = from ?? 'file:'
+  const completed = TYPESCRIPT.test(importer)
+    ? ENDINGS.map((ending) => (path + ending).replace(/\/\/(?=index)/, '/'))
+    : []
+  const urls = [path.replace(/(?<=\.[cm]?)js$/, 'ts'), ...completed].map((each) => new URL(each + query, importer))
+  return urls.find((url) => readOr(false, () => statSync(url).isFile()))?.href
+}
+
+registerHooks({ resolve, load })

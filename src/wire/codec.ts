@@ -14,7 +14,7 @@ import { bodyOf, memoryOf, type Body, type Memory } from './body.ts'
 import type * as Graph from './graph.ts'
 import { newBytes, writePieces } from './new-memory.ts'
 import { Parts, partsHead } from './parts.ts'
-import { Code, checkBytes, isRaw, rawCodeOf, take } from './payload.ts'
+import { Code, isRaw, rawCodeOf, take } from './payload.ts'
 import { TreeDecoder } from './tree-decoder.ts'
 import { TreeEncoder } from './tree-encoder.ts'
 import { KEPT_BYTES, padded } from './tree.ts'
@@ -111,10 +111,8 @@ export class Codec {
     if (typeof value === 'object' && value !== null) {
       const raw = rawCodeOf(value)
       if (raw !== undefined) {
-        const body = raw === Code.ArrayBuffer ? viewOf(value as ArrayBuffer) : (value as ArrayBufferView)
-        const encoded = this.#result(raw, body, true)
-        if (encoded.bytes > PACKET_BYTES) checkBytes(encoded.bytes)
-        return encoded
+        const body = raw === Code.ArrayBuffer ? new Uint8Array(value as ArrayBuffer) : (value as ArrayBufferView)
+        return this.#result(raw, body, true)
       }
       if (value instanceof Prepared) return value.encoding
     }
@@ -176,7 +174,6 @@ export class Codec {
     const isCostly = type === Code.graph || (this.#encoder?.tagBytes ?? 0) > (ALLOCATING + bytes) / ENCODING
     // Each send would copy so long a message into new memory.
     if (!isCostly && bytes <= longBytes) return undefined
-    checkBytes(bytes)
     const whole = isLasting ? body : writePieces(newBytes(bytes), [body, ...rest])
     return new Prepared({ type, bytes, body: whole, rest: NO_REST, isLasting: true })
   }
@@ -269,11 +266,6 @@ export class Codec {
     encoded.isLasting = isLasting
     return encoded
   }
-}
-
-function viewOf(buffer: ArrayBuffer): Uint8Array {
-  checkBytes(buffer.byteLength)
-  return new Uint8Array(buffer)
 }
 
 /** Not reused: it would keep the caller's memory. */

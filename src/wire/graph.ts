@@ -49,7 +49,7 @@ function builtinName(value: object): string | undefined {
   const prototype: object | null = Object.getPrototypeOf(value)
   const isTagged = Object.prototype.toString.call(value) !== '[object Object]'
   if (prototype === null || isEmptyPrototype(prototype)) return isTagged ? undefined : 'null'
-  if (value instanceof Error || types.isNativeError(value)) return 'Error'
+  if (value instanceof Error || Error.isError(value)) return 'Error'
   if (prototype === Buffer.prototype) return 'Buffer'
   // Another realm's Array or Map is as good as this one's: so by name, if the engine made it.
   const { constructor }: { readonly constructor: unknown } = prototype

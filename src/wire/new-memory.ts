@@ -2,7 +2,6 @@
  * New memory for large values. The first access to a page takes several times as long as copying its bytes, and a large array mostly
  * lies in new pages. So such arrays ask for huge pages, as those of NumPy do.
  */
-import { constants } from 'node:buffer'
 import { bytesOf } from './types.ts'
 
 /** The least bytes of an array that asks for huge pages. */
@@ -43,8 +42,7 @@ export function copyOfBytes(bytes: Uint8Array): ArrayBuffer {
   return copy.buffer
 }
 
-/** The same of an array that asks for huge pages. Undefined for a shorter one, and for one of more bytes than a view of Node 20 has. */
+/** The same of an array that asks for huge pages. Undefined for a shorter one. */
 export function copyInHugePages(array: ArrayBufferView): ArrayBuffer | undefined {
-  const { byteLength } = array
-  return byteLength >= HUGE_BYTES && byteLength <= constants.MAX_LENGTH ? copyOfBytes(bytesOf(array)) : undefined
+  return array.byteLength >= HUGE_BYTES ? copyOfBytes(bytesOf(array)) : undefined
 }

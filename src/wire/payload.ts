@@ -2,7 +2,6 @@
  * The types of payloads: their codes on the wire, and the raw path, on which typed arrays, Buffers, ArrayBuffers and DataViews travel as
  * their own bytes in the machine's (little-endian) order. How an `object` is written is the codec's business; here it only has codes.
  */
-import { constants } from 'node:buffer'
 import { MpiError, withArticle } from '../errors.ts'
 import { unboxed } from '../unboxed.ts'
 import type { Body } from './body.ts'
@@ -31,8 +30,7 @@ export const Code = Object.freeze({
 } as const)
 
 const LAST_RAW = Code.DataView
-/** Node has these arrays from version 24 on. */
-export const FLOAT16 = 12
+export const FLOAT16: number = 1 + TYPED_ARRAYS.indexOf(Float16Array)
 const FLOAT64 = 1 + TYPED_ARRAYS.indexOf(Float64Array)
 /** Up to here a loop is quicker than a call to copy memory. */
 const SMALL_BYTES = 64
@@ -43,14 +41,12 @@ const UNCLEARED_BYTES = 32_768
 
 /** By code; what is missing is an object. */
 const NAMES: (TypeName | undefined)[] = [undefined, ...TYPED_ARRAYS.map((type) => type.name as TypedArrayName)]
-NAMES[FLOAT16] = 'Float16Array'
 NAMES[Code.Buffer] = 'Buffer'
 NAMES[Code.ArrayBuffer] = 'ArrayBuffer'
 NAMES[Code.DataView] = 'DataView'
 
 /** By code; what is missing is an object. */
 const ELEMENT_BYTES: (number | undefined)[] = [undefined, ...TYPED_ARRAYS.map((type) => type.BYTES_PER_ELEMENT)]
-ELEMENT_BYTES[FLOAT16] = 2
 ELEMENT_BYTES[Code.Buffer] = ELEMENT_BYTES[Code.ArrayBuffer] = ELEMENT_BYTES[Code.DataView] = 1
 
 /** By prototype, so that an instance of a subclass is none of them. */
@@ -66,14 +62,6 @@ export function rawCodeOf(value: object): number | undefined {
   // The most frequent of them without asking for the prototype, which takes long. A subclass has its own constructor.
   if ((value.constructor as unknown) === Float64Array && value instanceof Float64Array) return FLOAT64
   return CODES.get(Object.getPrototypeOf(value))
-}
-
-/** Throws a `RangeError` for a value that is so large that no receiver could allocate it. */
-export function checkBytes(bytes: number): void {
-  if (bytes > constants.MAX_LENGTH)
-    throw new RangeError(
-      `value has ${bytes} bytes; legal: at most ${constants.MAX_LENGTH} bytes in this Node.js; send it in parts`,
-    )
 }
 
 /** True for the codes of typed arrays, Buffer, ArrayBuffer and DataView. */
@@ -190,8 +178,6 @@ function elementBytes(code: number): number {
 
 function typedArray(code: number): (typeof TYPED_ARRAYS)[number] {
   const type = TYPED_ARRAYS[code - 1]
-  if (type !== undefined) return type
-  if (code !== FLOAT16) throw new Error(`bug: ${code} is not the code of a typed array`)
-  const text = `the message holds a Float16Array, which Node ${process.versions.node} does not have; Node 24 and later do`
-  throw new MpiError('ERR_PROTOCOL', text)
+  if (type === undefined) throw new Error(`bug: ${code} is not the code of a typed array`)
+  return type
 }

@@ -9,7 +9,7 @@ import { types } from 'node:util'
 import { fieldsOf } from './error-fields.ts'
 import { newBytes } from './new-memory.ts'
 import { PART_BYTES } from './parts.ts'
-import { checkBytes, rawCodeOf } from './payload.ts'
+import { rawCodeOf } from './payload.ts'
 import {
   CHUNK_CHARACTERS,
   HEAD_WORDS,
@@ -256,9 +256,7 @@ export class TreeEncoder {
   }
 
   #block(value: object, code: number): boolean {
-    const isBuffer = types.isArrayBuffer(value)
-    if (isBuffer || ArrayBuffer.isView(value)) checkBytes(value.byteLength)
-    const view = ArrayBuffer.isView(value) ? value : isBuffer ? new Uint8Array(value) : undefined
+    const view = ArrayBuffer.isView(value) ? value : types.isArrayBuffer(value) ? new Uint8Array(value) : undefined
     if (view === undefined) return false
     this.#blocks.push({ view, at: this.#at++, tagAt: this.#tagAt })
     this.#put(Tag.block, code)
@@ -311,10 +309,7 @@ export class TreeEncoder {
     this.#doubles[2] = textAt
     const end = textAt + textBytes
     const length = this.outside.length === 0 ? end : padded(end)
-    if (length > this.#bytes.length) {
-      checkBytes(length)
-      this.#move(padded(length))
-    }
+    if (length > this.#bytes.length) this.#move(padded(length))
     const bytes = this.#bytes
     if (blockBytes > 0) this.#writeBlocks(blocksAt)
     if (tagBytes <= SMALL_BYTES) for (let i = 0; i < tagBytes; i++) bytes[tagsAt + i] = tags[i] as number

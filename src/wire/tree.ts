@@ -282,12 +282,7 @@ function elementsOf(array: readonly unknown[]): number {
   return elements
 }
 
-/** Node has it since 20, the language of this code's year not yet. */
-interface WellFormed {
-  isWellFormed(): boolean
-}
-
 /** True when a string survives UTF-8 and its decoder: no lone surrogate, no byte order mark for the decoder to drop. */
 export function isCarriedString(text: string): boolean {
-  return (text as string & WellFormed).isWellFormed() && (text.length < 20 || text.charCodeAt(0) !== 0xfeff)
+  return text.isWellFormed() && (text.length < 20 || text.charCodeAt(0) !== 0xfeff)
 }

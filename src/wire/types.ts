@@ -27,10 +27,7 @@ type ArrayConstructor = {
   readonly name: string
 }
 
-/** Node has it from version 24 on. */
-const { Float16Array: float16 } = globalThis as { readonly Float16Array?: ArrayConstructor }
-
-/** In the order of their codes, which are part of the protocol: the first has code 1. Those that this Node lacks are at the end. */
+/** In the order of their codes, which are part of the protocol: the first has code 1. */
 export const TYPED_ARRAYS: readonly ArrayConstructor[] = Object.freeze([
   Int8Array,
   Uint8Array,
@@ -43,7 +40,7 @@ export const TYPED_ARRAYS: readonly ArrayConstructor[] = Object.freeze([
   Float64Array,
   BigInt64Array,
   BigUint64Array,
-  ...(float16 === undefined ? [] : [float16]),
+  Float16Array,
 ])
 
 const CLASSES: ReadonlyMap<string, ArrayConstructor> = new Map(TYPED_ARRAYS.map((type) => [type.name, type]))
@@ -62,13 +59,10 @@ export function checkArray(name: string, value: unknown): asserts value is Typed
   if (!isTypedArray(value)) throw new TypeError(refusal(name, value, 'a typed array'))
 }
 
-/** `view.byteLength`, which takes V8 longer. In Node 20, a transferred array may keep its old `length`, but never its elements. */
+/** `view.byteLength`, which takes V8 longer. */
 export function byteLengthOf(view: ArrayBufferView): number {
-  if (view instanceof Float64Array) {
-    const { length } = view
-    if (length > 0 && view[length - 1] !== undefined) return length * Float64Array.BYTES_PER_ELEMENT
-  }
-  if (view instanceof Uint8Array && view[view.length - 1] !== undefined) return view.length
+  if (view instanceof Float64Array) return view.length * Float64Array.BYTES_PER_ELEMENT
+  if (view instanceof Uint8Array) return view.length
   return view.byteLength
 }
 

@@ -440,7 +440,7 @@ export function pointToPointSuite(name: string, start: Start): void {
       await sent
     })
 
-    it('receiveInto takes a target of more bytes than a view of Node 20 has @more', async () => {
+    it('receiveInto takes a target of more than 4 GiB @more', async () => {
       const [a, b] = (await ranks(2)) as [RankCommunicator, RankCommunicator]
       // The system gives only the pages that are used.
       const target = new Float64Array(2 ** 29 + 1)

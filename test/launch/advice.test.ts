@@ -46,8 +46,7 @@ const MISTAKES: readonly (readonly [name: string, files: Readonly<Record<string,
   ['an Error without a stack', { 'a.mjs': "Error.stackTraceLimit = 0\nthrow new Error('{ x }')" }, /^the error names/],
   ['a promise that never settles', { 'a.mjs': 'await new Promise(() => {})' }, /a promise that nothing will settle$/],
   ['process.abort()', { 'a.mjs': 'process.abort()' }, /^native code has crashed/],
-  // Node 20 crashes. Later ones throw.
-  ['an endless array', { 'a.mjs': 'for (const all = []; ; ) all.push(1)' }, /^split that value|^see .*mjs:1$/],
+  ['an endless array', { 'a.mjs': 'for (const all = []; ; ) all.push(1)' }, /^see .*mjs:1$/],
 ]
 
 describe('the next step @more', () => {

@@ -20,9 +20,9 @@ describe('the cache of compiled code', () => {
     return stdout
   }
 
-  it('is kept where Node can do that, and is no business of what the program starts @more', async () => {
+  it('is kept, and is no business of what the program starts @more', async () => {
     expect(await run({})).to.equal('undefined\n')
-    expect(existsSync(join(directory, 'zmpi/code'))).to.equal(Number.parseInt(process.versions.node) >= 24)
+    expect(existsSync(join(directory, 'zmpi/code'))).to.equal(true)
   })
 
   it('leaves the program the one that the user has chosen @more', async () => {

@@ -107,13 +107,8 @@ describe('zmpi', () => {
     expect(stderr).to.include(join(directory, 'node_modules/zmpi'))
   })
 
-  // Where Node 22.12 warns of `require` for an ES module, others do so with this flag.
   it('lets Node print no warning when it is linked into a project, and loads its modules late @more', async () => {
-    const flag = '--trace-require-module=no-node-modules'
-    const env = {
-      NODE_OPTIONS: process.allowedNodeEnvironmentFlags.has('--trace-require-module') ? flag : '',
-      XDG_CACHE_HOME: directory,
-    }
+    const env = { XDG_CACHE_HOME: directory }
     for (const name of ['typed.ts', 'sum.mjs']) {
       const { code, stderr } = await zmpirun(['--no-label', '-n', '2', program(name)], { env })
       expect({ code, stderr }).to.deep.equal({ code: 0, stderr: '' })
@@ -209,12 +204,15 @@ describe('zmpi', () => {
     expect(run("console.log((await launch({ program: 'true', ranks: 1 })).exitCode)")).to.equal('0\n')
   })
 
-  it('names the Nodes on which zmpirun runs, on one that is too old @more', () => {
-    const older = ['--import', 'data:text/javascript,delete process.getBuiltinModule']
+  it('names the Node that it needs, on one that is too old @more', () => {
+    const older = [
+      '--import',
+      "data:text/javascript,Object.defineProperty(process.versions, 'node', { value: '24.12.0' })",
+    ]
+    const refusal = 'Node v24.12.0 is too old: install Node 26 or later\n'
     const { status, stderr } = spawnSync(process.execPath, [...older, `${ROOT}bin/zmpirun.js`], { encoding: 'utf8' })
-    expect([status, stderr]).to.deep.equal([
-      2,
-      `zmpirun: Node ${process.version} is too old: install 20.19, 22.12 or later\n`,
-    ])
+    expect([status, stderr]).to.deep.equal([2, `zmpirun: ${refusal}`])
+    for (const name of ['deployed.mjs', 'launches.mjs'])
+      expect(underNode('', ...older, program(name))).to.include(`Error: zmpi: ${refusal}`)
   })
 })

@@ -47,8 +47,7 @@ const FAULTS: readonly Fault[] = [
 
 function runWith({ deed, packet, way }: Omit<Fault, 'what' | 'told'>, ...options: string[]): Promise<RunResult> {
   const env = {
-    // Node 26 warns of the only kind of hooks that Node 20 has.
-    NODE_OPTIONS: `--no-deprecation --import=${JSON.stringify(program('lossy.mjs'))}`,
+    NODE_OPTIONS: `--import=${JSON.stringify(program('lossy.mjs'))}`,
     ZMPI_TEST_FAULT: JSON.stringify({ from: 0, to: 1, deed, packet }),
   }
   return zmpirun(['-n', '2', ...options, '--lease', '0.5', program('talk.mjs'), way], { env, timeout: 60_000 })

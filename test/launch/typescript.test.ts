@@ -1,6 +1,5 @@
 /** Programs in TypeScript as people write them, and programs of a folder in which zmpi is not installed. */
 import { mkdirSync, mkdtempSync, realpathSync, renameSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
-import Module from 'node:module'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
@@ -139,10 +138,9 @@ describe('a folder of programs without a project', () => {
   })
 
   // Older Nodes run hooks in a thread of their own.
-  if ('registerHooks' in Module)
-    it('needs no more threads than in JavaScript @more', async () => {
-      expect((await run('threads.ts')).stdout).to.equal((await run('node', 'threads.mjs')).stdout)
-    })
+  it('needs no more threads than in JavaScript @more', async () => {
+    expect((await run('threads.ts')).stdout).to.equal((await run('node', 'threads.mjs')).stdout)
+  })
 
   it('may have any name @more', async () => {
     const { stdout, stderr } = await run("al'one #%41.ts")
@@ -190,11 +188,21 @@ describe('a folder of programs without a project', () => {
     })
   })
 
-  // Older Nodes look for names in the file as it is.
-  if (Number.parseInt(process.versions.node) >= 24)
-    it('may import names of CommonJS in TypeScript @more', async () => {
-      expect((await run('library-user.ts')).stdout).to.equal('1 b\n'.repeat(2))
-    })
+  it("leaves packages to the program's own loader @more", async () => {
+    mkdirSync(join(directory, 'node_modules/typed'), { recursive: true })
+    writeFileSync(join(directory, 'node_modules/typed/index.ts'), "export const by: string = 'zmpi'")
+    writeFileSync(join(directory, 'package-user.mts'), "import { by } from 'typed/index.ts'; console.log(by)")
+    const loader = `import { registerHooks } from 'node:module'
+      const own = { format: 'module', source: 'export const by = "own"', shortCircuit: true }
+      registerHooks({ load: (url, context, next) => (url.includes('/typed/') ? own : next(url, context)) })`
+    const env = { NODE_OPTIONS: `--import=data:text/javascript;base64,${btoa(loader)}` }
+    const { stdout, stderr } = await zmpirun(['-n', '1', join(directory, 'package-user.mts')], { env })
+    expect(stdout, stderr).to.equal('own\n')
+  })
+
+  it('may import names of CommonJS in TypeScript @more', async () => {
+    expect((await run('library-user.ts')).stdout).to.equal('1 b\n'.repeat(2))
+  })
 
   for (const program of ['app.mjs', 'app.cjs', 'app.cts'])
     it(`finds the zmpi that runs it: ${program} @more`, async () => {

@@ -8,7 +8,7 @@ import { describeSlurm, program } from './rig.ts'
 import { expectLines, WHOLE_SUITE } from './whole-suite.ts'
 
 const NODE = process.execPath
-/** Node 20 cannot read types by itself; Debian's mpiexec runs what it is given, so zmpirun's own reader has to do. */
+/** mpiexec runs what it is given, so the programs get zmpirun's loader by hand. */
 const TYPES = fileURLToPath(new URL('../../src/typescript/loader.js', import.meta.url))
 const THREE = ['-N3', '--ntasks-per-node=2', '--cpus-per-task=1', '-l']
 const SECRET = { ZMPI_SECRET: 'correct horse battery staple' }

@@ -31,7 +31,7 @@ export function mechanism(door: string): Promise<string> {
     let heard = Buffer.alloc(0)
     const socket = open(door)
     socket.on('error', reject)
-    socket.on('data', (bytes) => {
+    socket.on('data', (bytes: Buffer) => {
       heard = Buffer.concat([heard, bytes])
       if (heard.length < 32) return
       resolve(heard.toString('latin1', 12, 32).replaceAll('\0', ''))

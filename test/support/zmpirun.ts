@@ -68,9 +68,8 @@ export class Run {
 
   constructor(words: readonly string[], options: RunOptions = {}) {
     const environment = { ...process.env, TMPDIR: this.#directory, [MARK]: this.mark, ...options.env }
-    // NODE_EXTRA_CA_CERTS: Node 20 reads that file at each start, for 40 ms.
     for (const name of Object.keys(environment))
-      if (/^ZMPI_(?!TEST_)|^XDG_RUNTIME_DIR$|^NODE_EXTRA_CA_CERTS$/.test(name) && options.env?.[name] === undefined)
+      if (/^ZMPI_(?!TEST_)|^XDG_RUNTIME_DIR$/.test(name) && options.env?.[name] === undefined)
         delete (environment as NodeJS.ProcessEnv)[name]
     const before = sharedMemory()
     // A machine with one core has as much to do, and to say, as others.

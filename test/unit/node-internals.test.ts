@@ -1,12 +1,9 @@
 /** Fails if a new version of Node has changed something that it does not document. */
 import { expect } from 'chai'
 import { spawn } from 'node:child_process'
-import { once } from 'node:events'
 import { writeSync } from 'node:fs'
 import type { Socket } from 'node:net'
 import { text as textOf } from 'node:stream/consumers'
-import { fileURLToPath } from 'node:url'
-import { Worker } from 'node:worker_threads'
 import { classesSeenBy, descriptorOf, isTimed, modulesWith, valueOf } from '../../src/node-internals.ts'
 
 /** Runs a program that changes its process. It has the module as `internals`. */
@@ -22,13 +19,6 @@ describe('node-internals', () => {
     expect(valueOf(Promise.resolve('here'))).to.equal('here')
     expect(valueOf(new Promise(() => {}))).to.equal(undefined)
     expect(valueOf(Promise.reject(new Error('unread')))).to.equal(undefined)
-  })
-
-  it('tells the main thread from a worker', async () => {
-    const module = JSON.stringify(new URL('../../src/node-internals.js', import.meta.url).href)
-    const source = `import(${module}).then(({ isMainThread }) => process.exit(isMainThread ? 1 : 7))`
-    expect(await once(new Worker(source, { eval: true }), 'exit')).to.deep.equal([7])
-    expect(await outputOf('console.log(String(internals.isMainThread))')).to.equal('true\n')
   })
 
   it('finds the descriptor of a socket while it is open', async () => {
@@ -72,18 +62,5 @@ describe('node-internals', () => {
       inspector.open(0, '127.0.0.1')
       console.log(before, internals.isInspected())`
     expect(await outputOf(program)).to.equal('false true\n')
-  })
-
-  it('lets require compile a file, and find one that Node does not find', async () => {
-    const file = fileURLToPath(new URL('../../../src/node-internals.ts', import.meta.url))
-    const program = `
-      const { createRequire } = await import('node:module')
-      const file = ${JSON.stringify(file)}
-      internals.extendRequire(
-        () => ({ source: 'module.exports = "compiled"', format: 'commonjs' }),
-        (request, importer) => (request === 'nowhere' && importer === file + '.cjs' ? file : undefined),
-      )
-      console.log(createRequire(file + '.cjs')('nowhere'))`
-    expect(await outputOf(program)).to.equal('compiled\n')
   })
 })

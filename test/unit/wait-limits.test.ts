@@ -7,7 +7,7 @@ const HOUR = 3_600_000
 describe('the limit of a wait', () => {
   let time = 0
   let ends = 0
-  /** The one interval that a test has. The mock timers of Node 20 cannot clear an interval while it runs. */
+  /** The one interval that a test has. Node's mock timers cannot let time pass without running it. */
   let interval: { readonly tick: () => void; readonly step: number; due: number } | undefined
   const begin = (milliseconds: number): NodeJS.Timeout => setWaitLimit(() => ends++, milliseconds)
 

@@ -458,7 +458,7 @@ export class Registration {
   placements(): RankPlacement[] {
     const registrants = [...this.#registrants.values()].toSorted((one, other) => one.rank - other.rank)
     const hosts = new Map<string, number[]>()
-    for (const { host, rank } of registrants) hosts.set(host.id, [...(hosts.get(host.id) ?? []), rank])
+    for (const { host, rank } of registrants) hosts.getOrInsert(host.id, []).push(rank)
     const home = registrants[0]?.host.id
     // The neighbours of the coordinator may have come by any of its addresses; the others by one that leads to it.
     const outside = registrants.find(({ host }) => host.id !== home)

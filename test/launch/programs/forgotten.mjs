@@ -42,7 +42,7 @@ function bytesKept() {
 for (const [name, [rounds, call]] of Object.entries(CALLS)) {
   await world.barrier()
   const most = bytesKept() + 16 * MIB
-  for (let round = 0; round < rounds; round++) await call()
+  for (let round = 0; round < Number(rounds); round++) await call()
   const deadline = performance.now() + 5000
   while (bytesKept() > most && performance.now() < deadline) await pause(10)
   if (bytesKept() > most) console.log(name)

@@ -1,15 +1,14 @@
 // Preloaded into a rank: loses or doubles packets of one pair, as ZMPI_TEST_FAULT says, and messages that become none. The
 // library knows nothing of it.
-import { register } from 'node:module'
+import { registerHooks } from 'node:module'
 import { Mixed } from '../../../dist/src/transport/mixed.js'
 
 // The program uses the modules that this one changes.
-const HOOKS = `export const resolve = (name, context, next) =>
-  next(name === 'zmpi' ? ${JSON.stringify(new URL('../../../dist/src/index.js', import.meta.url))} : name, context)`
+const MODULES = new URL('../../../dist/src/index.js', import.meta.url).href
 
 const { from, to, deed, packet } = JSON.parse(process.env.ZMPI_TEST_FAULT)
 if (process.env.ZMPI_RANK === String(from)) {
-  register(`data:text/javascript,${encodeURIComponent(HOOKS)}`)
+  registerHooks({ resolve: (name, context, next) => next(name === 'zmpi' ? MODULES : name, context) })
   let number = 0
   const isLost = () => (deed === 'lose' && number === packet) || (deed === 'silence' && number >= packet)
   /** What `leave` says of the next packet, which leaves once, twice or never. */

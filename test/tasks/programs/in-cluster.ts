@@ -8,5 +8,5 @@ else {
   const pool = await startPool<typeof import('./work.ts')>(module, { ranks: 1, tasksPerRank: 1 })
   console.log(await pool.tasks.fibonacci.map([10, 20]))
   await pool.close()
-  process.disconnect()
+  process.disconnect?.()
 }

@@ -1,6 +1,5 @@
 // Uses `zmpi/shared` in the ways that its documentation names, while rank 0 computes now and then.
 import { deepEqual, equal, ok, rejects, throws } from 'node:assert/strict'
-import { constants } from 'node:buffer'
 import { readFileSync } from 'node:fs'
 import { Op, world } from 'zmpi'
 import { type Counter, counter, freeArray, lock, queue, remoteArray, sharedArray } from 'zmpi/shared'
@@ -137,10 +136,6 @@ deepEqual(await Promise.all(many.map((each) => each.get())), [...many.keys()])
 await rejects(counter(NaN), /start is NaN; legal: a finite number/)
 await rejects(own.add('1' as never), /step is '1'; legal: a finite number/)
 await rejects(sharedArray(Float64Array, -1), /length is -1; legal/)
-// From 22 on, Node takes more memory from an addon than a host has.
-if (size > 1 && constants.MAX_LENGTH <= 2 ** 32)
-  for (const make of [sharedArray, remoteArray])
-    await rejects(make(Float64Array, 2 ** 29 + 1), /length is 536870913; legal: up to 536870912 in this Node/)
 // Elsewhere queues have names.
 await rejects(queue('jobs' as never), /communicator is jobs; legal/)
 await rejects(lock(Promise.resolve(world) as never), /communicator is \[object Promise\]; legal/)

@@ -215,7 +215,7 @@ describe('arrays in files', () => {
       })
   })
 
-  it('may have more bytes than a view of Node 20 has @more', async function () {
+  it('may have more than 4 GiB @more', async function () {
     this.timeout(180_000)
     const length = 2 ** 29 + 2
     writeFileSync(path, saved("'>i8'", `(${length},)`, Buffer.from('0000000000000001', 'hex')))

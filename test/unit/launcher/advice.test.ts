@@ -185,7 +185,6 @@ SyntaxError: The requested module 'zmpi' does not provide an export named 'MPI'`
       ['value.f is a function: a message carries primitives', /^leave it out/],
       ['value[0] is an instance of Point: a message carries primitives', /^send its data as a plain object/],
       ['scatter: 5 values for 2 ranks; there must be one for each rank', /a typed array may have any length/],
-      ["file:///a.mjs:2\nusing h = open()\n      ^\n\nSyntaxError: Unexpected identifier 'h'", /call free\(\)/],
       ['receive(source 0, tag any) at a.ts:2 timed out after 500 ms', /^see a\.ts:2$/],
       ['receiveInto at a.ts:3 from rank 0 (tag 0): the message is a Float32Array', /^see a\.ts:3$/],
       ["The requested module 'zmpi' does not provide an export named 'pool'", /import \{ pool \} from 'zmpi\/pool'$/],

@@ -159,7 +159,7 @@ describe('looks', () => {
     ['ENOSPC: no space left on device, write', '; next: make room for three versions of the state in /state'],
     ['EROFS: read-only file system', '; next: let that rank write to /state'],
     ['Array buffer allocation failed', '; next: give that rank memory for its state twice (ulimit -v)'],
-    ['its state has 5000000000 bytes; legal: 4 GiB under Node 20', ''],
+    ['its thread has ended', ''],
   ])
     it(`name the next step, and the older state, if the last save fails by ${problem}`, () => {
       const play = new Play(1, [1000, 1000], 7)

@@ -138,7 +138,7 @@ describe('a start without a fork', () => {
   })
 
   it("starts nothing that Node's permission model may forbid @more", () => {
-    const flag = process.allowedNodeEnvironmentFlags.has('--permission') ? '--permission' : '--experimental-permission'
+    const flag = '--permission'
     const allowed = [flag, '--allow-fs-read=*', '--allow-addons']
     expect(run(`console.log(typeof posixSpawn('true', [], options))`, allowed).stdout).to.equal('undefined\n')
   })

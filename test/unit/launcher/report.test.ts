@@ -94,7 +94,7 @@ describe('failureBlock', () => {
       `error: executing task of job 8 failed: execution daemon on host "h2" didn't accept task`,
       'ask for a parallel environment with control_slaves TRUE (qconf -sp NAME), or leave out --launcher qrsh',
     ],
-    ['node not found (PATH=/bin)', 'install Node there at the same path as here'],
+    ['node not found (PATH=/bin)', 'install Node 26 or later there, at the same path as here'],
     [
       'program /p/ring.ts not found: there is no /p/ring.ts',
       'copy it to the same path there, or run it from a directory that all hosts share',

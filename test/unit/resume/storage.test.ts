@@ -1,4 +1,3 @@
-import { constants } from 'node:buffer'
 import { randomFillSync } from 'node:crypto'
 import { mkdirSync, mkdtempSync, readdirSync, readlinkSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -131,11 +130,4 @@ describe('the part of a rank on disk', () => {
     const targets = readdirSync('/proc/self/fd').map((fd) => readOr('', () => readlinkSync(`/proc/self/fd/${fd}`)))
     expect(targets.filter((target) => target.includes(basename(directory)))).to.deep.equal([])
   })
-
-  // Later versions of Node have no such limit.
-  if (constants.MAX_LENGTH <= 2 ** 32)
-    it('names the limit of Node 20', async () => {
-      const { problem } = await open().save({ heat: new Float64Array(2 ** 29) }, 1, 0)
-      expect(problem).to.include('legal: 4 GiB under Node 20')
-    })
 })

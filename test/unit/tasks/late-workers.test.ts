@@ -197,7 +197,7 @@ describe('the dealer of a pool, after some time,', () => {
   })
 
   it('asks a worker again that is blocked a second time @more', async () => {
-    // Under Node 20, a mocked interval goes on after it has cleared itself.
+    // The real timers show that the interval starts again after it has cleared itself.
     restoreTime()
     const { task } = tasksOf(dealer)
     const [worker] = takersOf(1) as [Taker]

@@ -69,7 +69,7 @@ describe('a large array that zmpi makes', () => {
       expect(asksForHugePages(make())).to.equal(systemHasAny)
     })
 
-  it('may be an operand of more than 4 GiB, although Node 20 has no view of so many bytes @more', () => {
+  it('may be an operand of more than 4 GiB @more', () => {
     const long = new Float64Array(2 ** 29 + 1).fill(7, -1)
     expect(copyOf(long).at(-1)).to.equal(7)
   })

@@ -1,10 +1,8 @@
 import { expect } from 'chai'
 import { Packr } from 'msgpackr'
-import { constants } from 'node:buffer'
-import { inspect, isDeepStrictEqual, types } from 'node:util'
+import { inspect, isDeepStrictEqual } from 'node:util'
 import { runInNewContext } from 'node:vm'
 import { isMpiError, MpiError } from '../../../src/errors.ts'
-import { SendBuffer } from '../../../src/p2p/outgoing.ts'
 import { Codec } from '../../../src/wire/codec.ts'
 import { TYPED_ARRAYS } from '../../../src/wire/types.ts'
 import { flatten } from '../../../src/wire/graph.ts'
@@ -42,23 +40,9 @@ describe('an array of more than 4 GiB', () => {
   // Nobody touches it, so it takes no memory.
   const long = new Float64Array(2 ** 29 + 1)
 
-  it('is refused before it is sent, by its length and the limit, unless this Node has no such limit', () => {
-    const encode = (): number => codec.encode(long, 0).bytes
-    if (long.byteLength <= constants.MAX_LENGTH) expect(encode()).to.equal(2 ** 32 + 8)
-    else expect(encode).to.throw(RangeError, /^value has 4294967304 bytes; legal: at most 4294967296 bytes/)
+  it('is sent with all its bytes', () => {
+    expect(codec.encode(long, 0).bytes).to.equal(2 ** 32 + 8)
   })
-
-  if (long.byteLength > constants.MAX_LENGTH)
-    it('is refused in the same words as two halves, wherever they would be joined', () => {
-      const [first, second] = [long.subarray(0, 2 ** 28), long.subarray(2 ** 28)]
-      const joins = [
-        () => codec.encode([first, second]),
-        () => codec.prepareForMany([first, second]),
-        () => new SendBuffer(0).copy(first, [second]),
-      ]
-      for (const join of joins)
-        expect(join).to.throw(RangeError, /^value has 429496\d{4} bytes; legal: at most 4294967296 bytes/)
-    })
 })
 
 describe('a value of more objects than a Map can list', () => {
@@ -274,7 +258,7 @@ describe('Codec', () => {
             })
             for (const copy of [carry(error), carry({ at: [error] }).at[0] as typeof error]) {
               expect(Object.getPrototypeOf(copy)).to.equal(type.prototype)
-              expect(types.isNativeError(copy)).to.equal(true)
+              expect(Error.isError(copy)).to.equal(true)
               expect(copy.message).to.equal('bad')
               expect(copy.stack).to.equal(error.stack)
               expect(Object.entries(copy)).to.deep.equal(Object.entries(error))
@@ -295,12 +279,8 @@ describe('Codec', () => {
         })
 
         it('both errors of a SuppressedError, which `using` throws', () => {
-          // Node 20 lacks the class. Neither property is enumerable.
-          const both = Object.defineProperties(new Error('suppressed'), {
-            name: { value: 'SuppressedError' },
-            error: { value: new TypeError('of dispose') },
-            suppressed: { value: new RangeError('of the block') },
-          })
+          // Neither property is enumerable.
+          const both = new SuppressedError(new TypeError('of dispose'), new RangeError('of the block'))
           expect(carry(both)).to.have.nested.property('error.message', 'of dispose')
           expect(carry(both)).to.have.nested.property('suppressed.message', 'of the block')
         })

@@ -4,7 +4,7 @@ import { byteLengthOf, isTypedArray, TYPED_ARRAYS } from '../../../src/wire/type
 describe('isTypedArray', () => {
   it('is true for every typed array and Buffer', () => {
     for (const type of TYPED_ARRAYS) expect(isTypedArray(new type(1)), type.name).to.equal(true)
-    expect(TYPED_ARRAYS).to.have.length('Float16Array' in globalThis ? 12 : 11)
+    expect(TYPED_ARRAYS).to.have.length(12)
     expect(isTypedArray(Buffer.alloc(1))).to.equal(true)
   })
 
@@ -16,7 +16,7 @@ describe('isTypedArray', () => {
 
 describe('byteLengthOf', () => {
   it('is 0 after the array was transferred, also when V8 has compiled the question and seen resizable arrays', () => {
-    const resizable = Reflect.construct(ArrayBuffer, [16, { maxByteLength: 64 }]) as ArrayBuffer
+    const resizable = new ArrayBuffer(16, { maxByteLength: 64 })
     for (const type of [Float64Array, Uint8Array, Int32Array]) {
       const lengths = new Set<number>()
       for (let i = 0; i < 100_000; i++) lengths.add(byteLengthOf(i % 100 === 0 ? new type(resizable) : new type(2)))

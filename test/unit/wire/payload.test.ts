@@ -2,17 +2,7 @@ import { expect } from 'chai'
 import { isMpiError } from '../../../src/errors.ts'
 import { memoryOf, type Body } from '../../../src/wire/body.ts'
 import { TYPED_ARRAYS, type TypedArray } from '../../../src/wire/types.ts'
-import {
-  allocate,
-  Code,
-  FLOAT16,
-  countOf,
-  copyInto,
-  isRaw,
-  rawCodeOf,
-  take,
-  typeNameOf,
-} from '../../../src/wire/payload.ts'
+import { allocate, Code, countOf, copyInto, isRaw, rawCodeOf, take, typeNameOf } from '../../../src/wire/payload.ts'
 import { Random } from '../../support/random.ts'
 
 const bytesOf = (value: TypedArray | ArrayBuffer | DataView): number[] =>
@@ -30,8 +20,6 @@ function bodyOf(content: readonly number[], offset: number, withViews = true): B
 }
 
 const RAW_CODES = Array.from({ length: Code.DataView }, (_, i) => i + 1)
-/** Those of which this Node can make values. */
-const KNOWN_CODES = RAW_CODES.filter((code) => code !== FLOAT16 || 'Float16Array' in globalThis)
 
 describe('payload', () => {
   it('gives the typed arrays the codes 1 to 12, in their order, then Buffer, ArrayBuffer and DataView', () => {
@@ -82,7 +70,7 @@ describe('payload', () => {
   describe('take', () => {
     it('copies any type, length and alignment bit for bit into fresh memory of exactly that length', () => {
       const random = new Random(1)
-      for (const code of KNOWN_CODES)
+      for (const code of RAW_CODES)
         for (const count of [0, 1, 2, 7, 8, 9, 64, 1000])
           for (const offset of [0, 4, 8, 64, 3])
             for (const withViews of [true, false]) {
@@ -110,7 +98,7 @@ describe('payload', () => {
     })
 
     it('takes owned memory without a copy when the value is all of it', () => {
-      for (const code of KNOWN_CODES) {
+      for (const code of RAW_CODES) {
         const bytes = new Uint8Array(4096).fill(code)
         const value = take(code, { bytes, offset: 0, owned: true, memory: undefined }, 4096)
         expect(ArrayBuffer.isView(value) ? value.buffer : value).to.equal(bytes.buffer)
@@ -167,7 +155,7 @@ describe('payload', () => {
 
   describe('allocate', () => {
     it('gives a value of the type and its memory', () => {
-      for (const code of KNOWN_CODES) {
+      for (const code of RAW_CODES) {
         const { value, memory } = allocate(code, 16)
         memory.set(Array.from({ length: 16 }, (_, i) => i))
         if (value === undefined) throw new Error('no value')

@@ -30,13 +30,13 @@ describe('an agent', () => {
     })
 
   it('names its Node if that is too old to load zmpi', async () => {
-    const old = `data:text/javascript,Object.defineProperty(process, 'version', { value: 'v20.18.3' })`
+    const old = `data:text/javascript,Object.defineProperty(process.versions, 'node', { value: '24.12.0' })`
     const child = spawn(process.execPath, ['--import', old, AGENT_SCRIPT, 'h1'], {
       stdio: ['ignore', 'ignore', 'pipe'],
     })
     let words = ''
     child.stderr.on('data', (bytes: Buffer) => (words += bytes.toString()))
     const [code] = (await once(child, 'close')) as [number]
-    expect([code, words]).to.deep.equal([1, 'zmpi on h1: has Node v20.18.3, zmpi needs 20.19, 22.12 or later\n'])
+    expect([code, words]).to.deep.equal([1, 'zmpi on h1: has Node v24.12.0, zmpi needs 26 or later\n'])
   })
 })
