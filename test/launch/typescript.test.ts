@@ -189,14 +189,14 @@ describe('a folder of programs without a project', () => {
   })
 
   it("leaves packages to the program's own loader @more", async () => {
-    mkdirSync(join(directory, 'node_modules/typed'), { recursive: true })
-    writeFileSync(join(directory, 'node_modules/typed/index.ts'), "export const by: string = 'zmpi'")
-    writeFileSync(join(directory, 'package-user.mts'), "import { by } from 'typed/index.ts'; console.log(by)")
+    mkdirSync(join(directory, 'user/node_modules/typed'), { recursive: true })
+    writeFileSync(join(directory, 'user/node_modules/typed/index.ts'), "export const by: string = 'zmpi'")
+    writeFileSync(join(directory, 'user/main.mts'), "import { by } from 'typed/index.ts'; console.log(by)")
     const loader = `import { registerHooks } from 'node:module'
       const own = { format: 'module', source: 'export const by = "own"', shortCircuit: true }
       registerHooks({ load: (url, context, next) => (url.includes('/typed/') ? own : next(url, context)) })`
     const env = { NODE_OPTIONS: `--import=data:text/javascript;base64,${btoa(loader)}` }
-    const { stdout, stderr } = await zmpirun(['-n', '1', join(directory, 'package-user.mts')], { env })
+    const { stdout, stderr } = await zmpirun(['-n', '1', join(directory, 'user/main.mts')], { env })
     expect(stdout, stderr).to.equal('own\n')
   })
 
