@@ -83,6 +83,19 @@ export function preloadMessagePack(): void {
   readOr(undefined, loadMessagePack)
 }
 
+function pack(packer: Packr, table: readonly Graph.Node[]): Buffer {
+  try {
+    return packer.pack(table)
+  } catch (error) {
+    // Only the text of msgpackr's error tells its cause.
+    if (!String(error).includes('maximum buffer size')) throw error
+    const legal = 'up to 4 GiB for a value with a RegExp, an array with holes or very deep nesting'
+    throw new RangeError(`value is too large; legal: ${legal}; next: send its large parts by themselves`, {
+      cause: error,
+    })
+  }
+}
+
 function openMessagePack(): MessagePack {
   const { library, graph } = loadMessagePack()
   return { packer: new library.Packr(OPTIONS), reader: new library.Unpackr(OPTIONS), graph }
@@ -127,7 +140,7 @@ export class Codec {
     }
     this.#messagePack ??= openMessagePack()
     const { packer, graph: form } = this.#messagePack
-    const graph = packer.pack(form.flatten(value))
+    const graph = pack(packer, form.flatten(value))
     // It would go on with memory of that size.
     if (graph.length > FIRST_BYTES) packer.useBuffer(Buffer.allocUnsafeSlow(PACKER_BYTES))
     return this.#result(Code.graph, graph, true)

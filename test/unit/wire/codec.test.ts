@@ -43,6 +43,11 @@ describe('an array of more than 4 GiB', () => {
   it('is sent with all its bytes', () => {
     expect(codec.encode(long, 0).bytes).to.equal(2 ** 32 + 8)
   })
+
+  it('is refused with the limit and a next step beside a regular expression, and the next value arrives', () => {
+    expect(() => codec.encode({ long, pattern: /a/ })).to.throw(RangeError, /legal: up to 4 GiB .*; next: send /)
+    expectCarried({ pattern: /b/ })
+  })
 })
 
 describe('a value of more objects than a Map can list', () => {
