@@ -8,6 +8,7 @@ import {
   KeyTexts,
   LONG_COUNT,
   MESSAGE_SHAPES,
+  SHAPE_KEYS,
   TREE_DEPTH,
   Tag,
   isInherited,
@@ -197,11 +198,13 @@ export class TreeDecoder {
     this.#enter(2 * count, depth)
     const object: Record<string, unknown> = {}
     this.#objects?.push(object)
+    // To look up each of many keys would take a quarter longer.
+    const isAssignable = count > SHAPE_KEYS && areInheritedWritable()
     for (let i = 0; i < count; i++) {
       const key = this.#value(depth + 1)
       if (!isKey(key)) throw new Error('a key that no message carries')
       const value = this.#value(depth + 1)
-      if (isInherited(key)) defineField(object, key, value, true)
+      if (!isAssignable && isInherited(key)) defineField(object, key, value, true)
       else object[key] = value
     }
     return object
@@ -347,4 +350,11 @@ export class TreeDecoder {
     if (keys === undefined) throw new Error('a shape that was not told')
     return keys
   }
+}
+
+/** True if an assignment makes an own property of every key that a message carries, as it does in most programs. */
+function areInheritedWritable(): boolean {
+  return Object.getOwnPropertyNames(Object.prototype).every(
+    (key) => !isKey(key) || Object.getOwnPropertyDescriptor(Object.prototype, key)?.writable === true,
+  )
 }
