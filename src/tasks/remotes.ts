@@ -103,8 +103,11 @@ export function createRemotes(
   return Object.fromEntries(names.map((name) => [name, remoteOf(name)]))
 }
 
-/** As arguments, they take 72 KB of the stack. V8 needs 40 KB to compile a function at its first call. */
-const STACK_FILLER = Array.from({ length: 9000 })
+/**
+ * As arguments, they take 72 KB of the stack. V8 needs 40 KB to compile a function at its first call. They are integers, because V8 would
+ * copy a list of `undefined` for each check.
+ */
+const STACK_FILLER = Array.from({ length: 9000 }, () => 0)
 /** A check of the stack takes as long as a call. So it comes only after so many calls and maps, or after so many milliseconds. */
 const [UNCHECKED, UNCHECKED_TIME] = [32, 1]
 const stackCheck = { unchecked: 0, due: 0 }

@@ -70,7 +70,7 @@ describe('a pool that a program starts', function () {
     expect([await ended, await stdout], await stderr).to.deep.equal([0, 'done\n'])
   })
 
-  it('lets a minor garbage collection free the values of calls and maps that have ended @more', async () => {
+  it('leaves little garbage, and lets a minor collection free the values of calls and maps @more', async () => {
     const { ended, stdout, stderr } = start('', 'young-garbage.js', { NODE_OPTIONS: '--expose-gc' })
     expect([await ended, await stdout], await stderr).to.deep.equal([0, 'done\n'])
   })

@@ -1,5 +1,6 @@
-// Arguments and results of a pool that has run for long do not reach V8's old generation. Prints the kinds of calls for which they do.
-import { GCProfiler, type HeapSpaceStatistics } from 'node:v8'
+// Arguments and results of a pool that has run for long do not reach V8's old generation, and a small call leaves little garbage.
+// Prints the kinds of calls for which that is not so.
+import { GCProfiler, getHeapStatistics, type HeapSpaceStatistics } from 'node:v8'
 import { startPool } from 'zmpi/pool'
 
 const [CALLS, CLIENTS, BYTES] = [2000, 8, 20_000]
@@ -8,7 +9,7 @@ const pool = await startPool<typeof import('./work.ts')>(new URL('./work.js', im
   ranks: 2,
   oversubscribe: true,
 })
-const { same } = pool.tasks
+const { same, slow } = pool.tasks
 const { signal } = new AbortController()
 
 const KINDS: Record<string, (text: string) => Promise<unknown>> = {
@@ -39,5 +40,11 @@ for (const [kind, call] of Object.entries(KINDS)) {
   const isFreed = minor.length > 0 && promoted < (CALLS * BYTES) / 10
   if (!isFreed) console.log(`${kind}: ${minor.length} collections have kept ${promoted} of ${CALLS * BYTES} bytes`)
 }
+// Some work of the pool is done once in each millisecond. These calls take longer than that.
+const [SLOW_CALLS, MOST_GARBAGE] = [200, 60_000]
+const allocated = getHeapStatistics().total_allocated_bytes
+for (let i = 0; i < SLOW_CALLS; i++) await slow(i)
+const garbage = (getHeapStatistics().total_allocated_bytes - allocated) / SLOW_CALLS
+if (garbage > MOST_GARBAGE) console.log(`a call with a number leaves ${garbage} bytes of garbage`)
 await pool.close()
 console.log('done')
