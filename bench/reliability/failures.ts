@@ -65,10 +65,8 @@ async function killLauncher(run: Run, ranks: number): Promise<Sample> {
   await run.until(new RegExp(`(ready[^]*){${ranks}}`))
   const killed = now()
   run.kill('SIGKILL')
-  await run.untilProcesses((alive) => alive === 0)
-  const gone = now()
   await run.ended
-  return { told: undefined, gone: gone - killed }
+  return { told: undefined, gone: now() - killed }
 }
 
 function figures(samples: readonly (number | undefined)[]): string {

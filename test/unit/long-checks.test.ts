@@ -27,7 +27,7 @@ describe('a check that runs for long', () => {
 
   function run(script: string, ...words: readonly string[]): SpawnSyncReturns<string> {
     const file = fileURLToPath(new URL(`../../${script}`, import.meta.url))
-    return spawnSync(process.execPath, [file, ...words], { encoding: 'utf8', timeout: 20_000 })
+    return spawnSync(process.execPath, [file, ...words], { encoding: 'utf8', timeout: 120_000 })
   }
 
   it('prints its usage for --help, and names an unknown option @more', () => {
@@ -45,10 +45,23 @@ describe('a check that runs for long', () => {
     ['bench/reliability/oversubscription.js', '--minutes', '1h'],
     ['bench/reliability/failures.js', '--repeats', 'many'],
     ['bench/reliability/failures.js', '--only', 'nothing'],
+    ['bench/reliability/detection.js', '--repeats', 'many'],
   ] as const)
     it(`does not pass with ${option} '${value}', as ${script} @more`, () => {
       const { status, stderr } = run(script, option, value)
       expect(stderr).to.match(new RegExp(`^${option} is '${value}'; legal: .*\n\nnpm run `))
       expect(status).to.equal(2)
+    })
+
+  for (const [script, words, lastLine] of [
+    ['failures', '--repeats 1', /^\| zmpirun is killed \(SIGKILL\) \| – \| \d+ \/ \d+ \/ \d+ \| 0 of 1 \|$/],
+    ['detection', '--repeats 1', /^\| finalize \| SIGSEGV \| \d+, \d+, \d+ \| \d+, \d+, \d+ \|$/],
+    ['oversubscription', '--minutes 0.01 --job 1 --ranks 3', / 0 false deadlock reports, 0 other failures$/],
+  ] as const)
+    it(`runs to its end, as npm run ${script} -- ${words} @more`, function () {
+      this.timeout(130_000)
+      const { status, stdout, stderr } = run(`bench/reliability/${script}.js`, ...words.split(' '))
+      expect(status, stdout + stderr).to.equal(0)
+      expect(stdout.trimEnd().split('\n').at(-1)).to.match(lastLine)
     })
 })
