@@ -9,8 +9,6 @@ import { programPath, reportsOf } from './job.ts'
 const MIB = 1024 * 1024
 /** What any process may grow by besides: garbage, and pages that the allocator keeps. */
 const SLACK = 32 * MIB
-/** A small budget shows only where garbage is little: the young generation grows to 48 MiB whenever V8 sees fit, to 12 so. */
-const YOUNG = '--max-semi-space-size=4'
 /** Of credit, see src/bootstrap/world. */
 const WINDOW = 4 * MIB
 /** Of the send buffer: the default of `ZMPI_BUFFER`. */
@@ -40,7 +38,7 @@ export interface Flood {
 /** One or many ranks send to one that does not receive, then does. */
 export async function flood({ messages, bytes, senders, transport, isDeaf, budget }: Flood): Promise<Line[]> {
   const words = [messages, bytes, ...(isDeaf === true ? ['deaf'] : [])]
-  const environment = budget === undefined ? {} : { ZMPI_BUFFER: String(budget), NODE_OPTIONS: YOUNG }
+  const environment = budget === undefined ? {} : { ZMPI_BUFFER: String(budget) }
   const reports = await reportsOf('flood', words, senders + 2, transport, environment)
   const name = `${senders} × ${messages} × ${bytes} B, ${transport}${isDeaf === true ? ', deaf' : ''}`
   const greatest = (key: string, isReceiver: boolean): number =>

@@ -1,6 +1,6 @@
 /** What this process holds: memory, and descriptors. From Linux's /proc. */
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
-import { getHeapSpaceStatistics, setFlagsFromString } from 'node:v8'
+import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 
 const KIB = 1024
@@ -14,12 +14,6 @@ function status(name: string): number {
 /** Bytes of memory that are in use now. */
 export function residentBytes(): number {
   return status('VmRSS')
-}
-
-/** The same without V8's space for young objects, which grows to a fixed limit at some time of a run. */
-export function lastingBytes(): number {
-  const young = getHeapSpaceStatistics().find((space) => space.space_name === 'new_space')
-  return residentBytes() - (young?.physical_space_size ?? 0)
 }
 
 /** Bytes of objects: after `settle`, what something still holds. Memory in use is more, since V8 keeps room for garbage. */
@@ -43,10 +37,11 @@ export function descriptors(): number {
 /** Lets go of what nobody uses, until that frees nothing twice in a row: to free some makes more, and some waits for the event loop. */
 export async function settle(): Promise<void> {
   setFlagsFromString('--expose-gc')
-  const collect = runInNewContext('gc') as () => void
+  const collect = runInNewContext('gc') as NodeJS.GCFunction
   let before = knownBytes()
   for (let idle = 0; idle < 2;) {
-    collect()
+    // Only this kind of collection also gives V8's empty pages back, such as up to 64 MiB for young objects.
+    collect({ type: 'major', flavor: 'last-resort' })
     await new Promise((resolve) => setTimeout(resolve, 20))
     const now = knownBytes()
     idle = now < before - KIB ? 0 : idle + 1

@@ -2,6 +2,9 @@
 import { fileURLToPath } from 'node:url'
 import { launch } from 'zmpi/launch'
 
+/** V8's space for young objects grows to 64 MiB at some time of a run. Its garbage would hide what zmpi holds. */
+const YOUNG = '--max-semi-space-size=4'
+
 export type Report = Readonly<Record<string, number | string>>
 
 /** The compiled program of this name in this directory. */
@@ -22,7 +25,7 @@ export async function reportsOf(
     arguments: words.map(String),
     ranks,
     transport,
-    environment,
+    environment: { ...environment, NODE_OPTIONS: YOUNG },
     oversubscribe: true,
     label: false,
   })

@@ -1,6 +1,6 @@
 /** operations COUNT: so many operations of every kind on each rank. Reports what a rank has grown by after the first tenth. */
 import { ANY_SOURCE, isMpiError, Op, world } from 'zmpi'
-import { descriptors, lastingBytes, objectBytes, report, settle } from './footprint.ts'
+import { descriptors, objectBytes, report, residentBytes, settle } from './footprint.ts'
 
 const { rank, size } = world
 const right = (rank + 1) % size
@@ -42,12 +42,12 @@ const rounds = Math.ceil(Number(process.argv[2]) / ROUND)
 const warm = Math.ceil(rounds / 10)
 for (let i = 0; i < warm; i++) await round(i)
 await settle()
-const before = { bytes: lastingBytes(), objects: objectBytes(), descriptors: descriptors() }
+const before = { bytes: residentBytes(), objects: objectBytes(), descriptors: descriptors() }
 const start = performance.now()
 for (let i = warm; i < rounds; i++) await round(i)
 const microseconds = ((performance.now() - start) * 1000) / ((rounds - warm) * ROUND)
 await settle()
-const grown = lastingBytes() - before.bytes
+const grown = residentBytes() - before.bytes
 const objects = objectBytes() - before.objects
 report({
   rank,
