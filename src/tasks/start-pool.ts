@@ -151,12 +151,12 @@ function jobSettings(file: string, settings: Partial<LaunchSettings>): LaunchSet
   const loading = ownOptions(LOADING_OPTION).map((option) => locatePreload(option, workingDirectory))
   const options = [given, ...loading.map(quote)].join(' ').trim()
   const module = pathToFileURL(file).href
-  // In NODE_OPTIONS, these would also reach the processes that tasks start. Other hosts may have their Node elsewhere.
-  const profiling = (hosts ?? hostfile) === undefined ? ownOptions(PROFILING_OPTION) : []
+  // Other hosts may have their Node elsewhere.
+  const words = (hosts ?? hostfile) === undefined ? [PROFILING_OPTION, ARRAYS_OPTION].flatMap(ownOptions) : []
   const command =
-    profiling.length === 0
+    words.length === 0
       ? { program, arguments: [module] }
-      : { program: process.execPath, arguments: [...profiling, program, module] }
+      : { program: process.execPath, arguments: [...words, program, module] }
   return {
     output: 'inherit',
     label: false,
@@ -170,8 +170,13 @@ function jobSettings(file: string, settings: Partial<LaunchSettings>): LaunchSet
 const LOADING_OPTION =
   /^(-r|--require|--import|--loader|--experimental-loader|-C|--conditions|--enable-source-maps|--preserve-symlinks|--experimental-(strip|transform)-types|--(no-)?experimental-(require|detect)-module)(=|$)/
 
-/** Options by which Node writes profiles. Ranks write theirs beside this program's, under names of their own. */
+/**
+ * Options by which Node writes profiles. Ranks write theirs beside this program's, under names of their own. In NODE_OPTIONS, these
+ * would also reach the processes that tasks start.
+ */
 const PROFILING_OPTION = /^--(cpu|heap)-prof(-dir|-interval)?(=|$)/
+/** With this option, V8 frees large arrays sooner (docs/computing.md). zmpi never sets it by itself. NODE_OPTIONS refuses it. */
+const ARRAYS_OPTION = /^--external-memory-accounted-in-global-limit$/
 const TAKES_NEXT_WORD = /^(-r|-C|--require|--import|--loader|--experimental-loader|--conditions|--\w+-prof-\w+)$/
 /** Node takes no `=` behind a short option. */
 const LONG_NAMES: Readonly<Record<string, string>> = { '-r': '--require', '-C': '--conditions' }

@@ -522,6 +522,20 @@ describe('a pool that a program starts', function () {
         expect(files?.filter((content) => content.includes('"functionName":"onlyInRank"'))).to.have.length(1)
     })
 
+  it('gives its ranks the option of V8 for many large arrays only if its program has it @more', async () => {
+    const [module, option] = [join(directory, 'options.mjs'), '--external-memory-accounted-in-global-limit']
+    writeFileSync(module, `export const answer = () => process.execArgv.includes('${option}')`)
+    const env = { ...process.env, TMPDIR: directory, XDG_RUNTIME_DIR: undefined }
+    const answers: string[] = []
+    for (const options of [[option], []]) {
+      const child = spawn(process.execPath, [...options, program('watched.js'), module], { env })
+      const [output] = await Promise.all([text(child.stdout), once(child, 'close')])
+      answers.push(output)
+    }
+    rmSync(module)
+    expect(answers).to.deep.equal(['answer: true\n', 'answer: false\n'])
+  })
+
   it('starts where files may not be large, and gets large arguments there @more', async () => {
     const module = join(directory, 'length.mjs')
     writeFileSync(module, 'export const answer = (bytes) => bytes.length')
