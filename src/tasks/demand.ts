@@ -34,8 +34,13 @@ export class Demand {
     this.#alive = alive
   }
 
+  /** Calls and maps. */
+  get size(): number {
+    return this.#waiting.size + this.#away.size
+  }
+
   get isEmpty(): boolean {
-    return this.#waiting.size + this.#away.size === 0
+    return this.size === 0
   }
 
   get isRefused(): boolean {

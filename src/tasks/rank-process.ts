@@ -131,7 +131,7 @@ export class RankProcess implements Worker {
       : () => this.connection.sendRecord(kind, id, number, record)
     const send = (): void => {
       this.#sendHeld = undefined
-      this.connection.expect(POLL_TIME)
+      this.#expectResult()
       write()
       this.#hasNewPiece = true
     }
@@ -148,8 +148,14 @@ export class RankProcess implements Worker {
   }
 
   permit(count: number): void {
-    this.connection.expect(POLL_TIME)
+    this.#expectResult()
     this.#tell(Topic.take, 0, count)
+  }
+
+  /** If calls wait for a place, ranks stay busy while the pool sleeps. To poll would then only take time from them and from the program. */
+  #expectResult(): void {
+    const { dealer } = this.#pool
+    if (dealer.demand.size <= dealer.places) this.connection.expect(POLL_TIME)
   }
 
   withdraw(): boolean {
