@@ -87,6 +87,12 @@ export function watchModule(url: string): void {
     process.send?.({ 'watch:import': [url] })
 }
 
+/**
+ * With this option, V8 frees large arrays sooner (docs/computing.md). zmpi never sets it by itself. A pool passes it on to its ranks if
+ * the program has it, because NODE_OPTIONS refuses it.
+ */
+export const ARRAYS_OPTION: RegExp = /^--external-memory-accounted-in-global-limit$/
+
 interface RemoteValue {
   readonly objectId?: string
   readonly description?: string

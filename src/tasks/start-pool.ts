@@ -11,7 +11,7 @@ import { MpiError, readOr, refusal, tryWrite } from '../errors.ts'
 import { LONGEST_DELAY } from '../globals.ts'
 import type { LaunchSettings, PoolJobs } from '../launcher/index.ts'
 import { isOptions, warnOfIgnored } from '../nearest.ts'
-import { watchModule } from '../node-internals.ts'
+import { ARRAYS_OPTION, watchModule } from '../node-internals.ts'
 import { ownFile, version } from '../package.ts'
 import { ranksText } from '../text.ts'
 import type { FileOffer } from '../transport/shared-memory/memory-file.ts'
@@ -175,8 +175,6 @@ const LOADING_OPTION =
  * would also reach the processes that tasks start.
  */
 const PROFILING_OPTION = /^--(cpu|heap)-prof(-dir|-interval)?(=|$)/
-/** With this option, V8 frees large arrays sooner (docs/computing.md). zmpi never sets it by itself. NODE_OPTIONS refuses it. */
-const ARRAYS_OPTION = /^--external-memory-accounted-in-global-limit$/
 const TAKES_NEXT_WORD = /^(-r|-C|--require|--import|--loader|--experimental-loader|--conditions|--\w+-prof-\w+)$/
 /** Node takes no `=` behind a short option. */
 const LONG_NAMES: Readonly<Record<string, string>> = { '-r': '--require', '-C': '--conditions' }
