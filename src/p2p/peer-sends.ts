@@ -15,6 +15,7 @@
  *
  * So a send waits for long only if credit and buffer are used up, or if a copy would delay its receiver, see `#patienceOf`.
  */
+import { IdMap } from '../linked-list.ts'
 import { FLAG_FREED, FLAG_LAST, FLAG_SYNCHRONOUS, Kind } from '../wire/header.ts'
 import { halfOf } from './arrival.ts'
 import type { Connection } from './connection.ts'
@@ -48,17 +49,17 @@ export class PeerSends {
   /** Sends for which there was no credit. No later send may overtake them. */
   readonly #waiting = new EntryList<Outgoing>()
   /** Sends that the receiver will confirm with `done`, by number. */
-  readonly #announced = new Map<number, Outgoing>()
+  readonly #announced = new IdMap<Outgoing>()
   /** The announced sends that are small. Their payloads follow as soon as there is credit. */
   readonly #small = new Set<Outgoing>()
   /** The announced sends whose promises had not settled at the last tick. */
-  readonly #unsettled = new Set<Outgoing>()
+  readonly #unsettled = new IdMap<Outgoing>()
   /** Sends that the receiver will not match before a send of its own has resolved. */
-  readonly #postponed = new Set<Outgoing>()
+  readonly #postponed = new IdMap<Outgoing>()
   /** Sends that wait for a quicker way, with the numbers of the receives that have asked for them. */
   readonly #deferred = new Map<Outgoing, number>()
   /** Buffered sends whose long payloads need this rank's event loop. */
-  readonly #withheld = new Set<Outgoing>()
+  readonly #withheld = new IdMap<Outgoing>()
   /** The time at which all long payloads so far would have left at `BYTES_PER_MILLISECOND`. Kept only if the window has grown. */
   #busyUntil = 0
   #ticksToOpen = TICKS_TO_OPEN
@@ -88,7 +89,7 @@ export class PeerSends {
     if (this.#waiting.size > 0 || !this.#start(send)) this.#waiting.add(send)
     this.#keepOrder()
     if (send.settled) return
-    if (send.id !== 0) this.#unsettled.add(send)
+    if (send.id !== 0) this.#unsettled.set(send.id, send)
     if (this.#connection.isOwn) {
       // If no receive waits for the message, nothing comes of waiting.
       this.#connection.transport.poll()
@@ -125,21 +126,20 @@ export class PeerSends {
 
   /** True while the program waits for a send that the receiver has not matched. */
   get isWaiting(): boolean {
-    for (const send of this.#unsettled) if (awaitsMatch(send)) return true
-    return false
+    return this.#unsettled.find(awaitsMatch) !== undefined
   }
 
   /** The receiver waits in a send of its own, see `SendCycles`. */
   postponed(): void {
-    for (const send of this.#unsettled) if (awaitsMatch(send)) this.#postponed.add(send)
+    for (const send of this.#unsettled) if (awaitsMatch(send)) this.#postponed.set(send.id, send)
   }
 
   /** @param mayWait whether a payload may wait for this rank's event loop. Else only those are buffered that the receiver can read */
   bufferPostponed(mayWait: boolean): void {
     const { rank, transport } = this.#connection
-    for (const send of this.#postponed) {
+    for (let send = this.#postponed.first; send !== undefined; send = this.#postponed.first) {
       if (!mayWait && transport.expose?.(rank, send.body, true) === undefined) return
-      this.#postponed.delete(send)
+      this.#postponed.delete(send.id)
       if (!this.#goesWithoutCopy(send)) this.#buffer(send)
     }
   }
@@ -239,7 +239,7 @@ export class PeerSends {
       this.#open.over(send)
       send.reject(error(send))
     }
-    for (const send of [...this.#announced.values()]) {
+    for (const send of this.#announced) {
       this.#forget(send)
       this.#open.abandon(send)
       send.reject(error(send))
@@ -252,7 +252,7 @@ export class PeerSends {
    */
   handOver(): void {
     const { window, eagerLimit, pieceBytes } = this.#connection
-    for (const send of this.#announced.values()) {
+    for (const send of this.#announced) {
       const { settled, isSent, isWithdrawn, bytes } = send
       // The transport has its packets. They leave before the process exits.
       if (isSent) send.hasLeft = true
@@ -270,8 +270,7 @@ export class PeerSends {
 
   /** True while the receiver has yet to read memory of this process. */
   get areRead(): boolean {
-    for (const { settled, isOffered } of this.#announced.values()) if (settled && isOffered) return true
-    return false
+    return this.#announced.find(({ settled, isOffered }) => settled && isOffered) !== undefined
   }
 
   /** Messages that would be lost if this process ended now: sends under way, and what has not left. */
@@ -290,7 +289,7 @@ export class PeerSends {
 
   /** Sends that are not over, whether or not their promises have resolved. */
   *[Symbol.iterator](): IterableIterator<Outgoing> {
-    for (const send of this.#announced.values()) if (!send.isWithdrawn) yield send
+    for (const send of this.#announced) if (!send.isWithdrawn) yield send
     for (const send of this.#waiting) if (!send.isWithdrawn) yield send
   }
 
@@ -304,7 +303,7 @@ export class PeerSends {
     for (const send of this.#unsettled) {
       const isOverdue = send.turn < due && !this.#isExpected(send, due)
       if (isOverdue) this.#bufferUnlessAwaited(send, due - send.turn)
-      if (send.settled) this.#unsettled.delete(send)
+      if (send.settled) this.#unsettled.delete(send.id)
       else if (isOverdue) this.#looksInVain++
     }
   }
@@ -367,7 +366,7 @@ export class PeerSends {
     if (waiting.size === 0) return
     for (let next = waiting.first; next !== undefined && this.#start(next); next = waiting.first) {
       waiting.remove(next)
-      if (!next.settled) this.#unsettled.add(next)
+      if (!next.settled) this.#unsettled.set(next.id, next)
     }
     this.#keepOrder()
   }
@@ -495,7 +494,7 @@ export class PeerSends {
     send.resolve()
     if (isOwn) this.#open.rest(send)
     else this.#offer(send)
-    if (isLong && !isOwn && !send.isOffered) this.#withheld.add(send)
+    if (isLong && !isOwn && !send.isOffered) this.#withheld.set(send.id, send)
     return true
   }
 
@@ -569,10 +568,10 @@ export class PeerSends {
 
   #forget(send: Outgoing): void {
     this.#announced.delete(send.id)
-    this.#unsettled.delete(send)
-    this.#postponed.delete(send)
+    this.#unsettled.delete(send.id)
+    this.#postponed.delete(send.id)
     this.#deferred.delete(send)
-    this.#withheld.delete(send)
+    this.#withheld.delete(send.id)
     this.#small.delete(send)
   }
 }

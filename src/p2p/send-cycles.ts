@@ -35,7 +35,7 @@ export class SendCycles {
   readonly #open: OpenSends
   readonly #peers: Iterable<Partner>
   /** Peers with an announcement that has come since this rank last told them that it waits in a send. */
-  readonly #untold = new Set<Partner>()
+  #untold = new Set<Partner>()
   #isDue = false
 
   constructor(rank: number, open: OpenSends, peers: Iterable<Partner>) {
@@ -70,7 +70,8 @@ export class SendCycles {
     if (announcements === 0 || ![...this.#peers].some(({ sends }) => sends.isWaiting)) return
     for (const peer of this.#untold)
       if (peer.transfers.unasked > 0 && peer.departure === undefined) peer.signal(Kind.sending)
-    this.#untold.clear()
+    // Not by `clear`: see linked-list.ts.
+    this.#untold = new Set()
     if (announcements < this.#open.size) return
     const sideOf = ({ rank }: Partner): number => Math.sign(rank - this.#rank)
     const sides = new Set([...this.#peers].filter(({ transfers }) => transfers.unasked > 0).map(sideOf))

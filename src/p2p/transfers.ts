@@ -3,6 +3,7 @@
  *
  * A payload comes in packets, or this rank reads it from the peer's memory. If this rank invites the peer, each copies one half.
  */
+import { IdMap } from '../linked-list.ts'
 import type { Body } from '../wire/body.ts'
 import { FLAG_IN_PACKETS, FLAG_LAST, Kind, type Header } from '../wire/header.ts'
 import { Transfer, halfOf, keep, type Arrival } from './arrival.ts'
@@ -16,9 +17,9 @@ export class Transfers {
   readonly #outstanding: Outstanding
   readonly #delivery: Delivery
   /** Announced messages whose payloads the peer still has, by the peer's numbers. */
-  readonly #announced = new Map<number, Arrival>()
+  readonly #announced = new IdMap<Arrival>()
   /** Payloads that were asked for, by this rank's numbers. */
-  readonly #transfers = new Map<number, Transfer>()
+  readonly #transfers = new IdMap<Transfer>()
   /** Memory of transfers that were given up. The peer may still write there, so it is never freed. */
   readonly #lent: Uint8Array[] = []
   #nextId = 1
@@ -131,7 +132,7 @@ export class Transfers {
   }
 
   abandon(error: (receive: PostedReceive) => Error): void {
-    for (const transfer of [...this.#transfers.values()]) {
+    for (const transfer of this.#transfers) {
       this.#transfers.delete(transfer.id)
       this.#announced.delete(transfer.arrival.id)
       if (transfer.isShared) this.#lent.push(transfer.memory())
@@ -145,7 +146,7 @@ export class Transfers {
 
   /** Keeps the rest of a payload out of the target of its receive. Returns false if the peer was invited to write there. */
   divert(receive: PostedReceive): boolean {
-    const transfer = [...this.#transfers.values()].find((each) => each.receive === receive)
+    const transfer = this.#transfers.find((each) => each.receive === receive)
     if (transfer?.isShared === true && transfer.isDirect) return false
     transfer?.leaveTarget()
     return true
@@ -153,7 +154,7 @@ export class Transfers {
 
   /** Receives that wait for their payload. */
   *[Symbol.iterator](): IterableIterator<PostedReceive> {
-    for (const { receive } of this.#transfers.values()) if (receive !== undefined) yield receive
+    for (const { receive } of this.#transfers) if (receive !== undefined) yield receive
   }
 
   #number(transfer: Transfer): void {

@@ -163,7 +163,7 @@ export class MemoryInUse<O> {
   /** With more uses than this, those that are over are removed. */
   #most = 16
   /** The first `#indexed` uses. Only `find` adds to it, because many programs never search. */
-  readonly #index = new Map<ArrayBufferLike, BufferUses<O>>()
+  #index = new Map<ArrayBufferLike, BufferUses<O>>()
   #indexed = 0
 
   constructor(isWaiting: (operation: O) => boolean) {
@@ -198,7 +198,8 @@ export class MemoryInUse<O> {
 
   #keep(uses: Use<O>[]): void {
     this.#uses = uses
-    if (this.#indexed > 0) this.#index.clear()
+    // Not by `clear`: see linked-list.ts.
+    if (this.#indexed > 0) this.#index = new Map()
     this.#indexed = 0
   }
 

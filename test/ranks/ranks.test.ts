@@ -23,6 +23,20 @@ describe('collectives that all begin at once in shared memory', () => {
   })
 })
 
+describe('large messages', () => {
+  for (const [where, options] of [
+    ['on one host', []],
+    ['between two hosts', ['--launcher', 'local', '--host', 'one,other', '--interface', 'lo']],
+  ] as const)
+    it(`make no old objects ${where}, which would cause full collections between large arrays @more`, async function () {
+      this.timeout(150_000)
+      const compiled = fileURLToPath(new URL('programs/old-objects.js', import.meta.url))
+      const settings = { env: { NODE_OPTIONS: '--expose-gc' }, timeout: 140_000 }
+      const { code, stdout, stderr } = await zmpirun(['-n', '2', ...options, compiled], settings)
+      expect([code, stdout], stderr).to.deep.equal([0, '[0] done\n'])
+    })
+})
+
 for (const transport of ['auto', 'zmq'])
   describe(`ranks over --transport ${transport}`, function () {
     this.timeout(150_000)

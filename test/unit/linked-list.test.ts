@@ -1,5 +1,6 @@
 import { expect } from 'chai'
-import { Link, LinkedList } from '../../src/linked-list.ts'
+import { IdMap, Link, LinkedList } from '../../src/linked-list.ts'
+import { Random } from '../support/random.ts'
 
 function listOf(...values: string[]): { list: LinkedList<string>; link: (value: string) => Link<string> } {
   const list = new LinkedList<string>()
@@ -59,5 +60,39 @@ describe('a linked list', () => {
     const { list, link } = listOf('a', 'b', 'c')
     list.delete(link('b'))
     expect(link('b')).to.deep.equal(new Link('b'))
+  })
+})
+
+describe('a map of ids', () => {
+  const IDS: Record<string, (n: number) => number> = {
+    'that count up': (n) => n,
+    'that share their last bits': (n) => n * 1024,
+    'that differ only beyond 32 bits': (n) => 2 ** 32 * (n % 4) + (n >> 2),
+  }
+  for (const [kind, idOf] of Object.entries(IDS))
+    it(`holds what a Map holds, for ids ${kind}`, () => {
+      const random = new Random(1)
+      const [map, model] = [new IdMap<number>(), new Map<number, number>()]
+      const ids = Array.from({ length: 40 }, (_, n) => idOf(n))
+      for (let step = 0; step < 1000; step++) {
+        const id = random.pick(ids)
+        model.delete(id)
+        // It fills and empties in turns.
+        if (step % 500 < 200 && random.chance(0.8)) {
+          map.set(id, step)
+          model.set(id, step)
+        } else map.delete(id)
+        const values = [...model.values()]
+        expect([map.size, map.first, ...map]).to.deep.equal([model.size, values[0], ...values])
+        expect(ids.filter((one) => map.get(one) !== model.get(one) || map.has(one) !== model.has(one))).to.be.empty
+      }
+    })
+
+  it('takes new values after it was cleared', () => {
+    const map = new IdMap<string>()
+    for (let id = 0; id < 20; id++) map.set(id, 'old')
+    map.clear()
+    map.set(9, 'new')
+    expect([map.has(1), map.get(9), ...map]).to.deep.equal([false, 'new', 'new'])
   })
 })
