@@ -59,7 +59,7 @@ export class CallQueue {
   readonly #words: Int32Array
   /** By their slots. */
   readonly #calls: (QueuedCall | undefined)[] = []
-  /** Of each task that has waiting calls: how many, and the round of the last one. */
+  /** Of each task: how many calls wait, and the round of the last one. Its entry stays: see linked-list.ts. */
   readonly #waiting = new Map<Source, { count: number; round: number }>()
   #lastRound = 0
   /** Slots, rooms and bytes in rooms that are in use. */
@@ -103,10 +103,11 @@ export class CallQueue {
     const room = record.length > LARGE ? (this.#rooms.store(record) as number) : 0
     if (room === 0) writeRecord(table, VALUES + slot * LARGE, record)
     if (this.size === 0) this.#lastRound = this.round
-    const { count = 0, round: before = 0 } = this.#waiting.get(source) ?? {}
-    const round = hasPlace ? this.#lastRound : Math.max(before, this.round) + 1
+    const waiting = this.#waiting.getOrInsert(source, { count: 0, round: 0 })
+    const round = hasPlace ? this.#lastRound : Math.max(waiting.round, this.round) + 1
     this.#lastRound = Math.max(this.#lastRound, round)
-    this.#waiting.set(source, { count: count + 1, round })
+    waiting.count++
+    waiting.round = round
     this.size++
     const call = { work, slot, round, room, bytes: room === 0 ? 0 : record.length, taker: undefined }
     this.#calls[slot] = call
@@ -207,7 +208,7 @@ export class CallQueue {
 
   #endWaiting({ work: { source } }: QueuedCall): void {
     const waiting = this.#waiting.get(source)
-    if (waiting !== undefined && --waiting.count === 0) this.#waiting.delete(source)
+    if (waiting !== undefined && --waiting.count === 0) waiting.round = 0
     this.size--
   }
 

@@ -38,12 +38,11 @@ const BLOCKED = `${SILENT}, although it runs no task; look for a timer or a call
 
 export class Dealer {
   readonly demand: Demand
-  /** The last of them has got the latest work. */
   readonly #workers = new Map<Worker, WorkerState>()
   /** Sources that may have works, in turn. */
   readonly #line = new LinkedList<Source>()
-  /** Those of them that are calls. They are few, but a program may have thousands of maps. */
-  readonly #calls = new Set<Source>()
+  /** Those of them that are calls. They are few, but a program may have thousands of maps. No `Set`: see linked-list.ts. */
+  readonly #calls: Source[] = []
   /** Works whose worker has died, or has not begun them. */
   readonly #again = new Set<Work>()
   readonly #paces = new Paces()
@@ -51,6 +50,8 @@ export class Dealer {
   /** Maps have their turn after this round of the queue. */
   #mapRound = 0
   #latestId = 0
+  /** See `turn` of `WorkerState`. */
+  #turns = 0
   readonly #changes: (() => void)[] = []
   #isDealing = false
   #isDealingSoon = false
@@ -83,6 +84,7 @@ export class Dealer {
 
   add(worker: Worker): void {
     const state = new WorkerState(worker)
+    state.turn = ++this.#turns
     this.#workers.set(worker, state)
     this.#takers?.add(state)
     this.#deal()
@@ -94,8 +96,8 @@ export class Dealer {
   }
 
   #lineUp(source: Source): void {
+    if (source.isCall && source.link.list === undefined) this.#calls.push(source)
     this.#line.add(source.link)
-    if (source.isCall) this.#calls.add(source)
   }
 
   /** Whether a further call may wait, if `limit` others may for which no worker has a place. */
@@ -234,7 +236,8 @@ export class Dealer {
     let best: WorkerState | undefined
     for (const state of this.#workers.values()) {
       if (!state.isReady || (state.worker.isCaller && this.#workers.size > 1)) continue
-      if (best === undefined || state.works.size <= best.works.size) best = state
+      if (best === undefined || state.works.size < best.works.size) best = state
+      else if (state.works.size === best.works.size && state.turn > best.turn) best = state
     }
     return best
   }
@@ -255,29 +258,29 @@ export class Dealer {
       const call = takers.shift((unread, error) => this.#fail(unread, error))
       if (call !== undefined) this.#start(state, call)
     }
-    this.#workers.delete(worker)
-    this.#workers.set(worker, state)
+    state.turn = ++this.#turns
     return true
   }
 
   get #hasMaps(): boolean {
-    return this.#line.size > this.#calls.size
+    return this.#line.size > this.#calls.length
   }
 
   /** Moves the next calls into the queue. */
   #fill(takers: Takers): void {
     const { queue } = takers
     takers.sweep()
-    if (this.#calls.size === 0) return
+    if (this.#calls.length === 0) return
     const { places } = this
     // While a map waits, each call has its round, or the map would never have its turn.
     const room = this.#hasMaps ? 0 : this.#room
     // A source that goes to the end of the line comes again in this loop.
-    for (const source of this.#calls) {
-      if (queue.isFull || this.#isPausing) return
+    for (let skipped = 0; skipped < this.#calls.length && !queue.isFull && !this.#isPausing;) {
+      const source = this.#calls[skipped] as Source
       const most = places * (QUEUED + QUEUE_TIME / this.#paces.of(source.task))
-      if (queue.countOf(source) >= most) continue
-      const call = this.#nextOf(source, 1)
+      const hasEnough = queue.countOf(source) >= most
+      if (hasEnough) skipped++
+      const call = hasEnough ? undefined : this.#nextOf(source, 1)
       if (call === undefined) continue
       call.id = ++this.#latestId
       const begun = call.isUncopied ? performance.now() : undefined
@@ -326,7 +329,7 @@ export class Dealer {
   /** The source has its turn, and goes to the end of the line. */
   #nextOf(source: Source, count: number): Work | undefined {
     this.#line.delete(source.link)
-    this.#calls.delete(source)
+    if (source.isCall) this.#calls.splice(this.#calls.indexOf(source), 1)
     const rest = source.rests?.values().next().value
     const work = rest?.split(count) ?? source.next(count)
     if (work === undefined) return undefined

@@ -1,6 +1,7 @@
 /** Runs pieces of work in the process that has the tasks, and answers for them. */
 import { AsyncResource } from 'node:async_hooks'
 import { NativePromise } from '../globals.ts'
+import { Link, LinkedList } from '../linked-list.ts'
 import { REPLY_TIME, type Piece, type Reply } from './work.ts'
 import { describeThrown, nameValue } from './thrown.ts'
 import { copyLast } from './values.ts'
@@ -9,23 +10,23 @@ export type Tasks = Record<string, (...values: never[]) => unknown>
 
 /** True while a task runs in this process that has not awaited anything yet. */
 let isRunning = false
-/** Each promise for which this process waits. `place`: `the task fib on rank 1` */
-const awaited = new Set<{ readonly place: string }>()
+/** The place of each promise for which this process waits: `the task fib on rank 1` */
+const awaited = new LinkedList<string>()
 /** Pieces start outside of any asynchronous context, as on a rank that has just started. */
 const outside = new AsyncResource('zmpi.tasks')
 
 /** Nothing keeps this process alive. If it ended with success, the caller of the task would wait for ever. */
 function endUnsettled(): void {
-  const [first] = awaited
+  const { first } = awaited
   if (first === undefined) return
-  process.stderr.write(`zmpi: ${first.place} waits for a promise that nothing can settle\n`)
+  process.stderr.write(`zmpi: ${first.value} waits for a promise that nothing can settle\n`)
   // 13 is Node's own status for that. If the task waits for a message, zmpi has already set another one.
   process.exit(process.exitCode || 13)
 }
 
 /** If nothing can settle a promise, the process names its place and ends. Returns a function to call when it has settled. */
 export function expectSettling(place: string): () => void {
-  const waiting = { place }
+  const waiting = new Link(place)
   awaited.add(waiting)
   if (!process.listeners('beforeExit').includes(endUnsettled)) process.on('beforeExit', endUnsettled)
   return () => void awaited.delete(waiting)

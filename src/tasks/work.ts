@@ -105,6 +105,8 @@ export class WorkerState {
   /** Calls that it may take from the queue. Below 0: it has used or returned so many whose permits are in replies that were not read. */
   permits = 0
   isClosing = false
+  /** The worker with the highest number has got the latest work or permit. */
+  turn = 0
   /** Questions since the latest sign of life. */
   unanswered = 0
   /** Checks since the latest sign of life at which it had an offer. */

@@ -7,6 +7,7 @@ import { session } from '../bootstrap/world.ts'
 import { readOr, tryWrite } from '../errors.ts'
 import { nextTurn } from '../globals.ts'
 import { allowFailure, MpiError, version, world } from '../index.ts'
+import { IdMap } from '../linked-list.ts'
 import type { OperationState } from '../protocol/control.ts'
 import { LARGE, type Enclosure } from '../protocol/enclosure.ts'
 import { loadNative } from '../transport/native.ts'
@@ -70,7 +71,7 @@ const isFull = (): boolean =>
   begun >= tasksPerRank || (memoryPerRank < Infinity && readOr(Infinity, megabytes) > memoryPerRank)
 
 /** The pieces that run, and whether their other items are needed. */
-const needed = new Map<number, boolean>()
+const needed = new IdMap<boolean>()
 /** It has told the pool that it wants to be replaced. */
 let isClosing = false
 
@@ -85,7 +86,7 @@ const clientAt = (id: number, isQueued: boolean): Client => ({
     // If all places are taken, and nothing can wake their tasks, Node ends this process.
     stream.listen(awaited < concurrency)
     if (concurrency === 1) return
-    awaiting.add(id)
+    awaiting.set(id, id)
     if (hasNews()) goOnSoon()
   },
   send(reply) {
@@ -112,8 +113,8 @@ function sendLast(id: number, reply: Reply): void {
   connection.send(Topic.last, id, flags, reply)
 }
 
-/** The next `Readiness` tells the pool of these pieces. */
-const awaiting = new Set<number>()
+/** The next `Readiness` tells the pool of the pieces with these ids. */
+const awaiting = new IdMap<number>()
 /** This rank has returned permits. An idle pool notices that only when a message wakes it. */
 let hasReturned = false
 /** Places that this rank has kept for the next calls of the queue. */

@@ -75,6 +75,11 @@ describe('a pool that a program starts', function () {
     expect([await ended, await stdout], await stderr).to.deep.equal([0, 'done\n'])
   })
 
+  it('makes no old objects for a call, which would cause full collections between large arrays @more', async () => {
+    const { ended, stdout, stderr } = start('', 'old-objects.js', { NODE_OPTIONS: '--expose-gc' })
+    expect([await ended, await stdout], await stderr).to.deep.equal([0, 'done\n'])
+  })
+
   for (const how of ['ends', 'kills @more'])
     it(`serves a worker thread without a warning of Node: ${how} @more`, async () => {
       const { ended, stdout, stderr } = start(how.replace(' @more', ''), 'in-worker.js')
