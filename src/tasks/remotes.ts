@@ -199,9 +199,10 @@ class CallSource implements Source {
         call.reject(error)
       }
       const end = (code: 'ERR_TIMEOUT' | 'ERR_ABORTED', how: string, facts?: { readonly cause: unknown }): void => {
+        const hasFailed = call.isOver
         // Only now is it known whether a worker has taken the call from the queue.
         dealer.giveUp(call)
-        const where = call.worker === undefined ? 'it had not started' : `it was running on ${call.worker.name}`
+        const where = progressOf(call, hasFailed)
         const error = new MpiError(code, `the task ${task} ${how}; ${where}`, { operation: task, ...facts })
         if (code === 'ERR_ABORTED') error.name = 'AbortError'
         fail(error)
@@ -243,6 +244,16 @@ class CallSource implements Source {
         `calls of the task ${this.task} have blocked the event loop for ${seconds} s, because the pool copied their arguments; next: if you leave arguments unchanged until their call has ended, give the pool copyArguments: false; copyArguments: true keeps the copies without this warning`,
       )
   }
+}
+
+/**
+ * How far a call had come that was given up. A program may repeat one that had not started.
+ * @param hasFailed its task has ended with an error, which the pool is still reading
+ */
+function progressOf({ worker, deaths }: Work, hasFailed: boolean): string {
+  if (worker !== undefined) return `it was running on ${worker.name}`
+  if (deaths > 0) return 'it had started on a rank that has died'
+  return hasFailed ? 'it had run and failed' : 'it had not started'
 }
 
 /** Gives the call a copy of its arguments. The program may change its own while the call waits, or before it is sent again. */

@@ -40,6 +40,15 @@ describe('the calls and maps of a pool', () => {
     return new Taker(dealer, rooms, 0)
   }
 
+  it('say that they had run if they are aborted while the pool reads their error', async () => {
+    const worker = new FakeWorker(dealer, 'rank 0')
+    const controller = new AbortController()
+    const call = task.run([1], { signal: controller.signal }).catch(String)
+    worker.reply({ thrown: describeThrown(new Error('refused'), 0, 'rank 0') })
+    controller.abort()
+    expect(await outcomeOf(call)).to.match(/was aborted; it had run and failed$/)
+  })
+
   describe('that is closed', () => {
     const closed = new MpiError('ERR_ABORTED', 'the pool was closed')
 
@@ -285,6 +294,18 @@ describe('the calls and maps of a pool', () => {
       expect(new FakeWorker(dealer, 'rank 0').oldest).to.equal(undefined)
       expect(dealer.state).to.include({ running: 0, waiting: 0, failed: 2 })
     })
+
+    for (const [when, retries, uncaught] of [
+      ['they wait for another attempt', 1, undefined],
+      ['the cause is on its way', 0, new Promise<never>(() => {})],
+    ] as const)
+      it(`say that they had started if they time out while ${when}`, async () => {
+        const worker = new FakeWorker(dealer, 'rank 0')
+        const call = task.run([1], { timeout: 100, retries }).catch(String)
+        dealer.died(worker, 'was killed', { uncaught })
+        await pass(100)
+        expect(await outcomeOf(call)).to.match(/timed out after 100 ms; it had started on a rank that has died$/)
+      })
 
     it('reject with the uncaught error as the cause', async () => {
       const worker = new FakeWorker(dealer, 'rank 0')
