@@ -174,3 +174,6 @@ export function isMismatchError(error: unknown): boolean {
 export function isDepartureError(error: unknown): error is MpiError {
   return error instanceof MpiError && (error.code === 'ERR_RANK_EXITED' || error.code === 'ERR_RANK_FAILED')
 }
+
+/** The error of a send ends with these words only if it is certain that the other rank has not got the message. */
+export const UNRECEIVED = 'without receiving it'

@@ -1,7 +1,7 @@
 /** Operations as errors and reports describe them: communicator, other rank, tag, and the line of the program. */
 import { readFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
-import { MpiError, readOr, type MpiErrorCode, type MpiErrorFacts } from '../errors.ts'
+import { MpiError, readOr, UNRECEIVED, type MpiErrorCode, type MpiErrorFacts } from '../errors.ts'
 import { NativePromise } from '../globals.ts'
 import { ownFile } from '../package.ts'
 import { fileNameOf, parseFrame, type StackFrame } from '../stacks.ts'
@@ -397,8 +397,15 @@ function describeSend(send: DescribedSend, site: string | undefined): string {
   return `${operation} to rank ${scope.rankOf(peer.rank)} (tag ${tag})${site === undefined ? '' : ` at ${site}`}`
 }
 
-export function endedError(send: DescribedSend, departure: Departure, site: string | undefined): MpiError {
-  return unreceivedError(send, codeOf(departure), `${departedText(departure)} without receiving it`, site)
+/** The receiver confirms a payload. But only a rank that ends in order is sure to send that confirmation. */
+export function endedError(
+  send: DescribedSend & { readonly isMoving: boolean; readonly hasLeft: boolean },
+  departure: Departure,
+  site: string | undefined,
+): MpiError {
+  const mayHaveIt = (send.isMoving || send.hasLeft) && departure.how !== 'ended'
+  const fate = mayHaveIt ? ', and may or may not have received it' : ` ${UNRECEIVED}`
+  return unreceivedError(send, codeOf(departure), departedText(departure) + fate, site)
 }
 
 export function freedError(send: DescribedSend): MpiError {

@@ -8,7 +8,7 @@
 import { availableParallelism } from 'node:os'
 import { relative } from 'node:path'
 import { session } from '../bootstrap/world.ts'
-import { isDepartureError, readOr } from '../errors.ts'
+import { isDepartureError, readOr, UNRECEIVED } from '../errors.ts'
 import { isPromise } from '../globals.ts'
 import { allowFailure, ANY_SOURCE, finalize, MpiError, PROC_NULL, world, type Communicator } from '../index.ts'
 import { isOptions, warnOfIgnored, type MissingOptions } from '../nearest.ts'
@@ -225,7 +225,7 @@ function workerOn(rank: number, dealing: Dealing): Worker {
   const { ranks, tasks, dealer } = dealing
   /** Of rank 0, from its first piece on. */
   let serving: Promise<unknown> | undefined
-  /** False if the rank had ended before it got its piece. */
+  /** False if the rank has certainly ended before it got its piece. */
   let hasBegun = Promise.resolve(true)
   let latestId = 0
   const receive = async (id: number, isLimited: boolean): Promise<void> => {
@@ -264,7 +264,7 @@ function workerOn(rank: number, dealing: Dealing): Worker {
       latestId = id
       hasBegun = ranks.send(piece, rank, ORDER).then(
         () => true,
-        () => false,
+        (error: Error) => !error.message.endsWith(UNRECEIVED),
       )
       if (isLimited) dealing.watch ??= watchForStall(dealer)
       if (rank === 0) serving ??= serve(ranks, tasks)

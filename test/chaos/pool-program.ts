@@ -60,8 +60,10 @@ function planOf(isLimited: boolean, trouble: number): Plan {
   const id = plans++
   const way = random.pick(WAYS)
   const time = random.chance(0.05) ? random.pick([12, 30]) : random.pick([0, 0, 0, 0.1, 1, 3])
+  // Over ZeroMQ, the send of the longer array waits for its receiver.
+  const bytes = id % 4 === 0 ? 2_000_000 : 200_000
   const load = random.chance(isScarce ? 0.4 : 0.1)
-    ? random.pick([new Uint8Array(200_000).fill(id), new Map([[id, 'rare']])])
+    ? random.pick([new Uint8Array(bytes).fill(id), new Map([[id, 'rare']])])
     : id
   let end: Plan['end'] = 'returns'
   if (random.chance(trouble)) end = random.pick(['throws', 'returns a function'] as const)

@@ -108,6 +108,14 @@ describe('a pool', function () {
     expect(code).to.equal(5)
   })
 
+  it('runs a call only once whose task kills its rank before that has confirmed a large argument @more', async () => {
+    const options = ['-n', '4', '--no-label', '--transport', 'zmq', '--oversubscribe', '--bind-to', 'core']
+    // Under this policy, the thread of ZeroMQ does not interrupt the task to send the confirmation.
+    const within = ['chrt', '--batch', '0']
+    const { code, stdout, stderr } = await zmpirun([...options, program('deadly-argument.ts')], { within })
+    expect([code, stdout], stderr.slice(-2000)).to.deep.equal([0, 'ran\n'.repeat(3)])
+  })
+
   for (const [where, ...options] of [
     ['on one host', '-n', '6'],
     ['over ZeroMQ', '-n', '6', '--transport', 'zmq'],

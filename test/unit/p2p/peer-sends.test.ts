@@ -3,7 +3,9 @@ import { Outgoing } from '../../../src/p2p/outgoing.ts'
 import type { Peer } from '../../../src/p2p/peer.ts'
 import type { Scope } from '../../../src/p2p/operation.ts'
 import type { PacketLimits } from '../../../src/transport/transport.ts'
+import { Kind } from '../../../src/wire/header.ts'
 import { makePeers, type TestPeers } from '../../support/peers.ts'
+import { PEER, RankWithPeer } from '../../support/scripted-peer.ts'
 import { SilentTransport } from '../../support/silent-transport.ts'
 
 const BYTES = 4096
@@ -227,4 +229,19 @@ describe('thousands of sends that cannot be buffered', () => {
     const { peers } = open(0)
     expect(flood(peers.get(0))()).to.be.below(10)
   })
+})
+
+describe('a large send to a peer that leaves', () => {
+  for (const [how, isGranted, ending] of [
+    ['lost', false, 'has failed (was killed) without receiving it'],
+    ['lost', true, 'has failed (was killed), and may or may not have received it'],
+    ['ended', true, 'has ended without receiving it'],
+  ] as const)
+    it(`says "${ending}" if the peer had ${isGranted ? 'asked' : 'not asked'} for it`, async () => {
+      const rank = new RankWithPeer(new SilentTransport())
+      const sent = rank.send(new Uint8Array(BYTES)).catch(String)
+      if (isGranted) rank.arrive({ kind: Kind.grant, id: 1, peerId: rank.sent(Kind.announce)[0]?.id ?? 0 })
+      rank.endpoint.departed(PEER, { how, detail: 'was killed' })
+      expect(await sent).to.include(`: rank 1 ${ending}`)
+    })
 })
