@@ -246,7 +246,7 @@ const REMEDIES: Readonly<
   'see whether rank $1 sends this message before it ends, with this tag and on this communicator':
     /(?:^|\n)MpiError.*: (?:receive|probe)\w*\(.* cannot complete: rank (\d+) has/,
   'see whether rank $1 receives this message, with this tag and on this communicator':
-    /(?:^|\n)MpiError.*: \w+ to rank (\d+) .* has (?:freed |.* without receiving it)/,
+    /(?:^|\n)MpiError.*: \w+ to rank (\d+) .* has (?:freed |.* (?:without receiving|may not have received) it)/,
   'let all ranks call the same collectives in the same order, with the same types, lengths, root and operator':
     /(?:^|\n)MpiError.*: the ranks of .+ disagree on/,
   'see $1': /(?:^|\n)MpiError.*: \w+(?:\(.*\))? at (\S+:\d+) /,

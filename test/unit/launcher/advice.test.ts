@@ -29,6 +29,13 @@ Node.js v20.20.2`,
     next: /^let every rank call gatherInto\(\): rank 1 has ended without it$/,
   },
   {
+    name: 'a large send whose receiver has exited meanwhile',
+    printed:
+      'MpiError [ERR_RANK_EXITED]: send to rank 1 (tag 0) at sum.ts:2: rank 1 has exited with code 0, and may or may not have received it',
+    left: 'MpiError [ERR_RANK_EXITED]: send to rank 1 (tag 0) at sum.ts:2: rank 1 has exited with code 0, and may or may not have received it',
+    next: /^see whether rank 1 receives this message/,
+  },
+  {
     name: 'a collective without a rank that was allowed to fail',
     printed: 'MpiError [ERR_RANK_FAILED]: pool(source 2) at sum.ts:2 cannot complete: rank 2 has failed (was killed)',
     left: 'MpiError [ERR_RANK_FAILED]: pool(source 2) at sum.ts:2 cannot complete: rank 2 has failed (was killed)',
