@@ -1,10 +1,10 @@
 /** Finds code that makes objects in V8's old generation. src/linked-list.ts says what they cost. Node needs `--expose-gc` for it. */
 import { GCProfiler, getHeapSpaceStatistics, type HeapSpaceStatistics } from 'node:v8'
 
-/** Bytes for each step. The smallest table of a `Set` has 120. V8's compiler makes some old objects, too. */
+/** Bytes for each step. One new table of a `Set` or `Map` takes about 150. V8's compiler makes some old objects, too. */
 export const MOST_OLD_BYTES = 60
 
-const oldBytes = ({ heapSpaceStatistics }: { readonly heapSpaceStatistics: HeapSpaceStatistics[] }): number =>
+export const oldBytes = ({ heapSpaceStatistics }: { readonly heapSpaceStatistics: HeapSpaceStatistics[] }): number =>
   heapSpaceStatistics.find(({ spaceName }) => spaceName === 'old_space')?.spaceUsedSize ?? NaN
 
 const oldBytesNow = (): number =>

@@ -1,7 +1,8 @@
 // Arguments and results of a pool that has run for long do not reach V8's old generation, and a small call leaves little garbage.
 // Prints the kinds of calls for which that is not so.
-import { GCProfiler, getHeapStatistics, type HeapSpaceStatistics } from 'node:v8'
+import { GCProfiler, getHeapStatistics } from 'node:v8'
 import { startPool } from 'zmpi/pool'
+import { oldBytes } from '../../support/old-generation.ts'
 
 const [CALLS, CLIENTS, BYTES] = [2000, 8, 20_000]
 
@@ -24,9 +25,6 @@ async function serve(call: (text: string) => Promise<unknown>, calls: number): P
   }
   await Promise.all(Array.from({ length: CLIENTS }, client))
 }
-
-const oldBytes = ({ heapSpaceStatistics }: { readonly heapSpaceStatistics: HeapSpaceStatistics[] }): number =>
-  heapSpaceStatistics.find(({ spaceName }) => spaceName === 'old_space')?.spaceUsedSize ?? NaN
 
 for (const [kind, call] of Object.entries(KINDS)) {
   await serve(call, CALLS)
