@@ -54,6 +54,15 @@ export function isPromise(value: unknown): value is Promise<unknown> {
   return value instanceof NativePromise || value instanceof Promise
 }
 
+/** `JSON.stringify` for what zmpi reads again. Libraries such as Prototype.js give all arrays a `toJSON`, which would make text of them. */
+export function jsonOf(value: unknown): string {
+  return JSON.stringify(value, 'toJSON' in Array.prototype ? keepArray : undefined)
+}
+
+function keepArray(this: Readonly<Record<string, unknown>>, key: string, converted: unknown): unknown {
+  return Array.isArray(this[key]) ? this[key] : converted
+}
+
 let randomState: bigint | undefined
 
 /**

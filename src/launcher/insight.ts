@@ -8,6 +8,7 @@ import { Writable } from 'node:stream'
 import { gzipSync } from 'node:zlib'
 import { makeDirectory } from '../directories.ts'
 import { withErrorName } from '../errors.ts'
+import { jsonOf } from '../globals.ts'
 import type { Batch } from '../insight/record.ts'
 import { computeStatistics, formatTime, renderStatistics, type Statistics } from '../insight/statistics.ts'
 import { joinRecordings, Recording, type TimedCall, type Timeline } from '../insight/timeline.ts'
@@ -291,7 +292,7 @@ function escapeText(text: string): string {
 
 /** For an element whose text is JSON: no `<` can end it. */
 function escapeJson(value: unknown): string {
-  return JSON.stringify(value).replaceAll('<', String.raw`\u003c`)
+  return jsonOf(value).replaceAll('<', String.raw`\u003c`)
 }
 
 /** Of the Trace Event Format, which Perfetto and Chrome's tracing page open: `ph` is the kind, `tid` the lane, `ts` the time in µs. */
@@ -307,7 +308,7 @@ export function* renderTraceEvents(timeline: Timeline): Generator<string> {
   let separator = '\n'
   for (const event of traceEvents(timeline)) {
     // All ranks are threads of one process, so that a collective can stand above them as one band.
-    piece += separator + JSON.stringify({ pid: 1, ...event })
+    piece += separator + jsonOf({ pid: 1, ...event })
     separator = ',\n'
     if (piece.length < PIECE) continue
     yield piece

@@ -13,6 +13,7 @@ import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
 import { isIPv6 } from 'node:net'
 import { readOr } from '../errors.ts'
+import { jsonOf } from '../globals.ts'
 import { enclosureOf, type AgentMessage, type Entry, type RankMessage } from './control.ts'
 import { totalLengthOf, slicesOf, type Enclosure } from './enclosure.ts'
 import { ARRAY_INDEXES, type RankEnvironment } from './environment.ts'
@@ -205,7 +206,7 @@ export class Framing {
       enclosure.pieces = slices.length
       return slices
     })
-    const own = [Buffer.from(JSON.stringify(message)), ...(bytes === undefined ? [] : [bytes])]
+    const own = [Buffer.from(jsonOf(message)), ...(bytes === undefined ? [] : [bytes])]
     if (totalLengthOf(enclosed) <= MOST_ENCLOSED) return [[...own, ...enclosed]]
     if (only !== undefined && only === this.#sent) return [[AGAIN_DOCUMENT], own]
     this.#sent = only

@@ -6,6 +6,7 @@
 import { fstatSync, readSync, writeSync } from 'node:fs'
 import type { Socket } from 'node:net'
 import { readOr } from '../errors.ts'
+import { jsonOf } from '../globals.ts'
 import type { Batch } from '../insight/record.ts'
 import type { SavingOrder, SavingReport } from './saving.ts'
 import { descriptorOf } from '../node-internals.ts'
@@ -270,7 +271,7 @@ export function encodeLine(
   onProgress?: OnProgress,
 ): [line: Buffer, ...following: Uint8Array[]] {
   const following = enclose(enclosureOf(message) ?? {}, onProgress)
-  return [Buffer.from(`${JSON.stringify(message)}\n`), ...following]
+  return [Buffer.from(`${jsonOf(message)}\n`), ...following]
 }
 
 /** The state of a rank, from which the launcher detects deadlocks. All ranks are world ranks, except in texts. */

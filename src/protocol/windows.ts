@@ -28,6 +28,7 @@ import { homedir } from 'node:os'
 import { basename, extname, join } from 'node:path'
 import { PassThrough } from 'node:stream'
 import { readOr } from '../errors.ts'
+import { jsonOf } from '../globals.ts'
 import { pauseProcess, type Network, type Write } from './control.ts'
 
 export const isWindows: boolean = process.platform === 'win32'
@@ -95,7 +96,7 @@ export function acceptRanks(path: string, accept: (socket: Socket, write?: Write
 
 /** Tells the ranks of one host how they reach each other. On other systems they have sockets in the job's directory. */
 export function writeNetwork(directory: string, network: Network): void {
-  writeFileSync(join(directory, 'network'), JSON.stringify(network))
+  writeFileSync(join(directory, 'network'), jsonOf(network))
 }
 
 export function readNetwork(directory: string): Network | undefined {

@@ -78,8 +78,10 @@ export function named(operation: string, order: readonly (keyof Named)[], given:
     throw new TypeError(`${operation}: ${name} ${problem}; legal: ${legal}${next}`)
   }
   for (const [index, value] of given.entries())
-    if (index === given.length - 1 && isOptions(value)) for (const name in value) set(name, value[name as keyof Named])
-    else set(order[index] ?? `optional argument ${index + 1}`, value)
+    if (index === given.length - 1 && isOptions(value)) {
+      // Options may be inherited. But what a library has given to all objects is none.
+      for (const name in value) if (Object.hasOwn(value, name) || !(name in {})) set(name, value[name as keyof Named])
+    } else set(order[index] ?? `optional argument ${index + 1}`, value)
   return result
 }
 

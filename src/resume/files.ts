@@ -15,6 +15,7 @@
 import { closeSync, fstatSync, openSync, readSync } from 'node:fs'
 import { crc32 } from 'node:zlib'
 import { withErrorName } from '../errors.ts'
+import { jsonOf } from '../globals.ts'
 import { TYPED_ARRAYS, type TypedArray } from '../wire/types.ts'
 import type { StatePart } from './versions.ts'
 
@@ -64,7 +65,7 @@ export interface Description extends StatePart {
 
 /** The bytes before the data, without its checksum. */
 export function encodeHead(description: Description): Buffer {
-  const text = Buffer.from(JSON.stringify(description))
+  const text = Buffer.from(jsonOf(description))
   const length = Math.ceil(text.length / 8) * 8
   const head = Buffer.alloc(HEAD + length, ' ')
   head.write(MAGIC, 'latin1')

@@ -12,7 +12,7 @@ import { crc32 } from 'node:zlib'
 import { queueIndexOf, warningOfScratch } from '../bootstrap/condor.ts'
 import { session } from '../bootstrap/world.ts'
 import { failures, readOr, refuse } from '../errors.ts'
-import { nextTurn, pause } from '../globals.ts'
+import { jsonOf, nextTurn, pause } from '../globals.ts'
 import { world, type Communicator } from '../index.ts'
 import { releaseState } from '../launcher/claims.ts'
 import { JobRuns, Looks } from '../launcher/looks.ts'
@@ -99,7 +99,7 @@ function checkOptions(options: Omit<ResumeOptions<object>, 'rows'> & { rows?: Ro
 function stateName(program: string, words: readonly string[], arrayIndex: string | undefined): string {
   const name = [basename(program), ...words].join('_')
   const isExact = words.every((word) => /^[\w.=,+-]*$/.test(word) && !word.includes('_')) && name.length < 100
-  const digest = createHash('sha256').update(JSON.stringify(words)).digest('hex').slice(0, 8)
+  const digest = createHash('sha256').update(jsonOf(words)).digest('hex').slice(0, 8)
   const ofCommand = isExact ? name : `${name.replaceAll(/[^\w.=,+-]/g, '-').slice(0, 90)}_${digest}`
   return `${ofCommand}${arrayIndex === undefined ? '' : `@${arrayIndex}`}.state`
 }

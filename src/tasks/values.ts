@@ -65,7 +65,9 @@ export function copyOfFew(values: readonly unknown[], isAlone = true): readonly 
       // An index would box the numbers: see unboxed.ts.
       if (copy.every((part) => typeof part !== 'object')) continue
       for (let i = 0; i < copy.length; i++) if (typeof copy[i] === 'object' && !copyPart(copy, i)) return undefined
-    } else if (isRecord(copy)) for (const key in copy) if (!copyPart(copy, key)) return undefined
+    } else if (isRecord(copy)) {
+      for (const key in copy) if (Object.hasOwn(copy, key) && !copyPart(copy, key)) return undefined
+    }
   return all
 }
 

@@ -30,13 +30,20 @@ export function fieldsOf(error: Error): ErrorFields {
   const name: unknown = error.name
   for (const key of name === 'SuppressedError' ? SUPPRESSED_KEYS : KNOWN_KEYS) {
     if (isEnumerable(error, key)) continue
-    const value: unknown = Reflect.get(error, key)
+    const value: unknown = key === 'stack' ? stackOf(error) : Reflect.get(error, key)
     if ((value ?? '') !== '' || Object.hasOwn(error, key)) fields.push([key, value])
   }
   if (name !== CLASSES[type]?.name && !isEnumerable(error, 'name')) fields.push(['name', name])
   const hidden = fields.length
   for (const key of Object.keys(error)) fields.push([key, Reflect.get(error, key)])
   return { type, fields, hidden }
+}
+
+/** The program's `Error.prepareStackTrace` may return V8's call sites, which cannot travel. They become the usual text. */
+function stackOf(error: Error): unknown {
+  const stack: unknown = error.stack
+  const isOfSites = Array.isArray(stack) && stack.length > 0 && 'getFileName' in Object(stack[0])
+  return isOfSites ? [Error.prototype.toString.call(error), ...(stack as unknown[])].join('\n    at ') : stack
 }
 
 /** True if the error's own class is one of the language's. */

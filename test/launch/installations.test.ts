@@ -186,6 +186,17 @@ describe('zmpi', () => {
       expect(underNode(asBun, ...words)).to.match(/^\S+ Bun cannot run zmpi: let Node run this program\n$/)
   })
 
+  for (const CHANGE of ['data', 'method', 'toJSON', 'frames'])
+    it(`works in a program that has changed a prototype (${CHANGE}) @more`, async () => {
+      const job = ['-n', '2', program('changed-prototype.mjs'), join(directory, 'state')]
+      expect((await zmpirun(job, { env: { CHANGE } })).stderr).to.include('the state is saved')
+      const resumed = await zmpirun(job, { env: { CHANGE } })
+      expect(resumed.code, resumed.stderr).to.equal(0)
+      const env = { ...process.env, CHANGE }
+      const { status, stderr } = spawnSync(process.execPath, [program('changed-prototype.mjs')], { env })
+      expect([status, String(stderr)]).to.deep.equal([0, ''])
+    })
+
   it('does not take a single executable for Node, but starts other programs from it @more', () => {
     const run = (script: string): string => {
       const text = `process.getBuiltinModule('node:sea').isSea = () => true

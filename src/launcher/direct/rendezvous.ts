@@ -11,7 +11,7 @@ import { createInterface } from 'node:readline'
 import type { AddressMeeting, Engine, Meeting, PmiPort, RankPlace, Secret } from '../../bootstrap/engine.ts'
 import { refreshDirectoryOf } from '../../directories.ts'
 import { withErrorName } from '../../errors.ts'
-import { pause } from '../../globals.ts'
+import { jsonOf, pause } from '../../globals.ts'
 import type { Protection } from '../../transport/zeromq/keys.ts'
 import { createKeys } from '../../transport/zeromq/sockets.ts'
 import { Reaper } from '../reaper.ts'
@@ -120,7 +120,7 @@ function inFile({ path, isLocal }: Meeting & { readonly kind: 'file' }, wanted: 
       const draft = `${path}.${randomBytes(6).toString('hex')}`
       reaper = new Reaper(path, 'file')
       try {
-        writePrivately(draft, JSON.stringify(address))
+        writePrivately(draft, jsonOf(address))
         // In place of what another job may have left. Where somebody else has taken the name, this fails.
         renameSync(draft, path)
       } catch (error) {
@@ -257,7 +257,7 @@ async function throughStore(
       const addresses = isAlone ? onThisHost() : onNetworks(wanted)
       return { addresses: addresses.map((each) => [each]), keys: createKeys() }
     },
-    open: (shown) => put(KEY, Buffer.from(JSON.stringify(shown)).toString('base64url')),
+    open: (shown) => put(KEY, Buffer.from(jsonOf(shown)).toString('base64url')),
     find: () => (address ??= look()),
     token,
     confirms: async (rank, theirs) => (await get(`zmpi-rank-${rank}`)) === hashOf(theirs),

@@ -4,7 +4,7 @@
  */
 import { join } from 'node:path'
 import { readOr } from '../../errors.ts'
-import { ownRandom, pause } from '../../globals.ts'
+import { jsonOf, ownRandom, pause } from '../../globals.ts'
 import type { AgentMessage, Network } from '../../protocol/control.ts'
 import type { Logger } from '../../logger.ts'
 import type { Protection } from '../../transport/zeromq/keys.ts'
@@ -200,11 +200,11 @@ export class Fleet implements Agent {
       const inputFile = starter.nameInputFile?.()
       const command = await starter.command(hosts, inputFile)
       const input: AgentStart = { protocol: PROTOCOL, version, ...listener, keys: this.#keys, lease, mayBeStopped }
-      if (inputFile !== undefined) removeInput = writeInputFile(inputFile, JSON.stringify(input))
+      if (inputFile !== undefined) removeInput = writeInputFile(inputFile, jsonOf(input))
       const over = new Promise<'over'>((resolve) => (limit = setWaitLimit(() => resolve('over'), startLimit * 1000)))
       for (let attempt = 1; this.#state === 'starting'; attempt++) {
         log.info({ command, ...listener }, 'starting agents')
-        const start = new Start(command, starter.environment, JSON.stringify(input), reaper)
+        const start = new Start(command, starter.environment, jsonOf(input), reaper)
         this.#starts.push(start)
         const end = await Promise.race([connected, start.ended, over])
         if (end === 'connected') break
