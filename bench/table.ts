@@ -30,6 +30,7 @@ const COUNTED: Readonly<Record<string, string>> = {
   'pool-steps': 'calls',
   'pool-records': 'calls',
   'pool-buffers': 'calls',
+  'pool-uploads': 'calls',
   'pool-query': 'calls',
   'pool-uneven': 'items',
   'pool-map': 'numbers',

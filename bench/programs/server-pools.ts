@@ -4,6 +4,7 @@
  *   call      one call with a number
  *   error     one call whose task throws
  *   waiting   `size` calls at once, each with 1 MB of its own
+ *   uploads   the same, but the task reads its array, and each worker holds 50 MB of other objects
  *   image     one call with `size` bytes, which it returns
  *   idle      `size` calls that wait for 100 ms, of which each worker runs 20 at once
  *   requests  `size` requests of 0.3 ms, of which eight are under way at a time
@@ -33,6 +34,7 @@ const WARM_ROUNDS: Readonly<Record<string, number>> = {
   call: 20_000,
   error: 10_000,
   waiting: 100,
+  uploads: 100,
   idle: 100,
   requests: 30,
   steps: 30,
@@ -101,9 +103,12 @@ function checkRefusal(error: unknown): void {
 async function round(pool: Pool, work: string, size: number): Promise<void> {
   const all = (task: keyof Tasks, value: unknown): Promise<unknown> =>
     Promise.all(Array.from({ length: size }, () => pool.run(task, value)))
+  const eachMegabyte = (task: keyof Tasks): Promise<unknown> =>
+    Promise.all(megabytes.slice(0, size).map((own) => pool.run(task, own)))
   if (work === 'call') await pool.run('increase', 1)
   if (work === 'error') await pool.run('refuse', 1).catch(checkRefusal)
-  if (work === 'waiting') await Promise.all(megabytes.slice(0, size).map((own) => pool.run('lengthOf', own)))
+  if (work === 'waiting') await eachMegabyte('lengthOf')
+  if (work === 'uploads') await eachMegabyte('lookUp')
   if (work === 'image') await pool.run('echo', (image ??= new Uint8Array(size).fill(1)))
   if (work === 'idle') await all('wait', 100)
   if (work === 'map') await pool.map?.('increase', (numbers ??= Array.from({ length: size }, (_, i) => i)))

@@ -7,6 +7,12 @@ export const echo = (array: Uint8Array): Uint8Array => array
 /** As the rows of a query. */
 export const records = (count: number): object[] =>
   Array.from({ length: count }, (_, id) => ({ id, name: `item ${id}`, price: 1.5 * id }))
+let catalog: object[] | undefined
+/** Looks an upload up by its checksum. The first call loads 50 MB of objects, as the modules and caches of a real worker have. */
+export function lookUp(upload: Uint8Array): object | undefined {
+  catalog ??= records(500_000)
+  return catalog[process.getBuiltinModule('node:zlib').crc32(upload) % catalog.length]
+}
 export function refuse(n: number): never {
   throw new RangeError(`${n} is too large`)
 }

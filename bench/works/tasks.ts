@@ -47,6 +47,7 @@ const SERVER_WORKS = [
   { work: 'call', size: 1, title: 'one call with a number' },
   { work: 'error', size: 1, title: 'one call whose task throws' },
   { work: 'waiting', size: 100, title: '100 calls at once, each with 1 MB of its own' },
+  { work: 'uploads', size: 100, title: '100 checksums of 1 MB at once, on workers with 50 MB of other objects' },
   { work: 'image', size: 8 * MIB, title: 'one call with an image, there and back' },
   { work: 'idle', size: 200, title: '200 calls that wait for 100 ms, 20 at once on each worker' },
   { work: 'requests', size: 500, title: '500 requests of 0.3 ms, eight at a time' },
