@@ -88,10 +88,10 @@ export function watchModule(url: string): void {
 }
 
 /**
- * With this option, V8 frees large arrays sooner (docs/computing.md). zmpi never sets it by itself. A pool passes it on to its ranks if
- * the program has it, because NODE_OPTIONS refuses it.
+ * With this option, V8 frees large arrays sooner (docs/computing.md). zmpi never sets it by itself. Pools and sessions pass it on to
+ * their ranks if the program has it, because NODE_OPTIONS refuses it.
  */
-export const ARRAYS_OPTION: RegExp = /^--external-memory-accounted-in-global-limit$/
+export const ARRAYS_OPTION = '--external-memory-accounted-in-global-limit'
 
 interface RemoteValue {
   readonly objectId?: string

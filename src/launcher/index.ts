@@ -7,6 +7,7 @@ import { fileURLToPath } from 'node:url'
 import { MpiError, refuse } from '../errors.ts'
 import type { Statistics } from '../insight/statistics.ts'
 import { misspeltOption, warnOfIgnored, type MissingOptions } from '../nearest.ts'
+import { ARRAYS_OPTION } from '../node-internals.ts'
 import { refuseBundle, refuseOtherRuntime, refuseSingleExecutable } from '../package.ts'
 import { isWindows } from '../protocol/windows.ts'
 import type { RankResult } from './ending.ts'
@@ -97,7 +98,7 @@ export async function launch(settings: LaunchSettings): Promise<LaunchResult> {
 
 /** For `zmpi/session`. @internal */
 export async function launchServers(settings: LaunchSettings, servers: Servers): Promise<LaunchEnd> {
-  return run(settings, { ...prepare(settings), servers })
+  return run(settings, { ...prepareServers(settings), servers })
 }
 
 /** The jobs of a started pool. They have one plan, so a rank gets the host, core, GPUs and files of the one that it replaces. @internal */
@@ -113,7 +114,7 @@ export interface PoolJobs {
 
 /** Throws as `launch` rejects. @internal */
 export function planPool(settings: LaunchSettings): PoolJobs {
-  const { options, plan } = prepare(settings)
+  const { options, plan } = prepareServers(settings)
   const [application] = options.applications as readonly [Application]
   const unlock = withLaunchError(() => lockDirectory(options.outputDirectory))
   return {
@@ -154,6 +155,13 @@ function prepare(settings: LaunchSettings): Prepared {
       refuseSingleExecutable()
     return { options, plan }
   })
+}
+
+/** The ranks of a pool or a session get this program's option for large arrays. */
+function prepareServers(settings: LaunchSettings): Prepared {
+  const { options, plan } = prepare(settings)
+  const nodeFlags = process.execArgv.filter((word) => word === ARRAYS_OPTION)
+  return { options: { ...options, applications: options.applications.map((one) => ({ ...one, nodeFlags })) }, plan }
 }
 
 function withLaunchError<T>(step: () => T): T {

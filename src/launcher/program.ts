@@ -164,15 +164,15 @@ function findsZmpi(program: string): boolean {
 /** The command line of the ranks of an application, on the host where they run. */
 function programCommand(
   { kind, path }: ResolvedProgram,
-  { arguments: words, environment, workingDirectory }: ScriptApplication,
+  { arguments: words, nodeFlags = [], environment, workingDirectory }: ScriptApplication,
 ): readonly string[] {
   if (kind === 'executable' && realpathSync(path) !== realpathSync(process.execPath)) return [path, ...words]
   const options = (environment['NODE_OPTIONS'] ?? process.env['NODE_OPTIONS'] ?? '').split(/\s+/)
   // `zmpirun node program.ts` is what many type.
   if (kind === 'executable')
-    return nodeCommand(runsTypescript(words, options, workingDirectory) ? LOADER_FLAGS : [], ...words)
+    return nodeCommand(runsTypescript(words, options, workingDirectory) ? LOADER_FLAGS : [], ...nodeFlags, ...words)
   const needsLoader = kind === 'typescript' || importsTypescript(path, options) || !findsZmpi(path)
-  return nodeCommand(needsLoader ? LOADER_FLAGS : [], path, ...words)
+  return nodeCommand(needsLoader ? LOADER_FLAGS : [], ...nodeFlags, path, ...words)
 }
 
 /** Options of Node whose next word is a script, too. */

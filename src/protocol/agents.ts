@@ -64,6 +64,8 @@ export interface HostScript extends Pick<RankEnvironment, 'job' | 'size' | 'tran
 export interface ScriptApplication {
   readonly program: string
   readonly arguments: readonly string[]
+  /** For the command line of Node, because NODE_OPTIONS refuses them. */
+  readonly nodeFlags?: readonly string[]
   /** Set over what the host itself gives. */
   readonly environment: Readonly<Record<string, string>>
   /** Absolute. A program that is given by a relative path is looked up here. */

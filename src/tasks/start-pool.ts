@@ -11,7 +11,7 @@ import { MpiError, readOr, refusal, tryWrite } from '../errors.ts'
 import { LONGEST_DELAY } from '../globals.ts'
 import type { LaunchSettings, PoolJobs } from '../launcher/index.ts'
 import { isOptions, warnOfIgnored } from '../nearest.ts'
-import { ARRAYS_OPTION, watchModule } from '../node-internals.ts'
+import { watchModule } from '../node-internals.ts'
 import { ownFile, version } from '../package.ts'
 import { ranksText } from '../text.ts'
 import type { FileOffer } from '../transport/shared-memory/memory-file.ts'
@@ -152,7 +152,7 @@ function jobSettings(file: string, settings: Partial<LaunchSettings>): LaunchSet
   const options = [given, ...loading.map(quote)].join(' ').trim()
   const module = pathToFileURL(file).href
   // Other hosts may have their Node elsewhere.
-  const words = (hosts ?? hostfile) === undefined ? [PROFILING_OPTION, ARRAYS_OPTION].flatMap(ownOptions) : []
+  const words = (hosts ?? hostfile) === undefined ? ownOptions(PROFILING_OPTION) : []
   const command =
     words.length === 0
       ? { program, arguments: [module] }

@@ -527,18 +527,26 @@ describe('a pool that a program starts', function () {
         expect(files?.filter((content) => content.includes('"functionName":"onlyInRank"'))).to.have.length(1)
     })
 
-  it('gives its ranks the option of V8 for many large arrays only if its program has it @more', async () => {
+  it('gives its ranks the option of V8 for many large arrays only if its program has it, as a session does @more', async () => {
     const [module, option] = [join(directory, 'options.mjs'), '--external-memory-accounted-in-global-limit']
-    writeFileSync(module, `export const answer = () => process.execArgv.includes('${option}')`)
+    const has = `() => process.execArgv.includes('${option}')`
+    writeFileSync(module, `export const has = ${has}`)
+    const script = `const [{ startPool }, { startSession }] = [await import('zmpi/pool'), await import('zmpi/session')]
+      for (const hosts of [{}, { launcher: 'local', hosts: 'other' }]) {
+        await using pool = await startPool(${JSON.stringify(module)}, { ranks: 1, ...hosts })
+        await using session = await startSession({ ranks: 1, ...hosts })
+        console.log(String([await pool.tasks.has(), await session.run(${has})]))
+      }`
     const env = { ...process.env, TMPDIR: directory, XDG_RUNTIME_DIR: undefined }
     const answers: string[] = []
     for (const options of [[option], []]) {
-      const child = spawn(process.execPath, [...options, program('watched.js'), module], { env })
+      const words = [...options, '--input-type=module', '--eval', script]
+      const child = spawn(process.execPath, words, { env, cwd: import.meta.dirname })
       const [output] = await Promise.all([text(child.stdout), once(child, 'close')])
       answers.push(output)
     }
     rmSync(module)
-    expect(answers).to.deep.equal(['answer: true\n', 'answer: false\n'])
+    expect(answers).to.deep.equal(['true,true\n'.repeat(2), 'false,false\n'.repeat(2)])
   })
 
   it('starts where files may not be large, and gets large arguments there @more', async () => {
