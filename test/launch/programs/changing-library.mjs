@@ -1,4 +1,4 @@
-// Changes a prototype as some libraries do. The variable CHANGE names the change.
+// Changes a prototype as some libraries do, and has two tasks. The variable CHANGE names the change.
 // oxlint-disable no-extend-native -- That is the purpose of this file.
 const changes = {
   data: () => (Object.prototype.inherited = { list: [1] }),
