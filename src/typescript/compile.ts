@@ -11,6 +11,7 @@ import { dirname, join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { compileFunction } from 'node:vm'
 import { cacheDirectory, makeDirectory } from '../directories.ts'
+import { jsonOf } from '../globals.ts'
 
 type ModuleFormat = 'module' | 'commonjs'
 
@@ -95,7 +96,7 @@ function compile(file: string, source: string, known: ModuleFormat | undefined):
     if (IMPORT_REQUIRE.test(source) && (known ?? formatOf(output.code)) === 'module')
       output = run({ transform: { importExportAssignConfig: 'NodeNext' } })
     const map = { ...(JSON.parse(output.map ?? '{}') as object), sources: [pathToFileURL(file).href] }
-    const encoded = Buffer.from(JSON.stringify(map)).toString('base64')
+    const encoded = Buffer.from(jsonOf(map)).toString('base64')
     return `${output.code}${MAP}${encoded}\n`
   } catch (error) {
     throw refusal(error, file)

@@ -193,9 +193,23 @@ describe('zmpi', () => {
       const resumed = await zmpirun(job, { env: { CHANGE } })
       expect(resumed.code, resumed.stderr).to.equal(0)
       const env = { ...process.env, CHANGE }
-      const { status, stderr } = spawnSync(process.execPath, [program('changed-prototype.mjs')], { env })
+      const { status, stderr } = spawnSync(process.execPath, [program('changed-prototype.mjs')], {
+        env,
+        timeout: 20_000,
+      })
       expect([status, String(stderr)]).to.deep.equal([0, ''])
     })
+
+  it('keeps the lines of TypeScript that loads after arrays have got a toJSON @more', async () => {
+    writeFileSync(join(directory, 'late.mts'), 'enum Kind {\n  one,\n}\n\n\n\nthrow new Error(String(Kind.one))\n')
+    const imports = [program('changing-library.mjs'), './late.mts'].map(
+      (path) => `await import(${JSON.stringify(path)})`,
+    )
+    writeFileSync(join(directory, 'main.mts'), imports.join('\n'))
+    const env = { CHANGE: 'toJSON', XDG_CACHE_HOME: directory }
+    const { stderr } = await zmpirun(['-n', '1', join(directory, 'main.mts')], { env })
+    expect(stderr).to.match(/next: see \S*late\.mts:7$/m)
+  })
 
   it('does not take a single executable for Node, but starts other programs from it @more', () => {
     const run = (script: string): string => {

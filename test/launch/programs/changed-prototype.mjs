@@ -20,7 +20,7 @@ const [directory] = process.argv.slice(2)
 if (directory === undefined) {
   await using started = await startPool(new URL('changing-library.mjs', import.meta.url), { ranks: 1 })
   await useTasks(started.tasks)
-  await using session = await startSession({ ranks: 2, oversubscribe: true })
+  await using session = await startSession({ launcher: 'local', hosts: 'one,other' })
   deepEqual(await session.run(({ world: all }, [first]) => all.rank + first, [5]), [5, 6])
 } else {
   equal(await world.allreduce(1, Op.sum, { timeout: 60_000 }), 2)
