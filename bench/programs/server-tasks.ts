@@ -11,6 +11,7 @@ let catalog: object[] | undefined
 /** Looks an upload up by its checksum. The first call loads 50 MB of objects, as the modules and caches of a real worker have. */
 export function lookUp(upload: Uint8Array): object | undefined {
   catalog ??= records(500_000)
+  // An import would enlarge the heaps of the other works, too.
   return catalog[process.getBuiltinModule('node:zlib').crc32(upload) % catalog.length]
 }
 export function refuse(n: number): never {
