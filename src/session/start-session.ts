@@ -8,6 +8,7 @@ import type { LaunchSettings } from '../launcher/index.ts'
 import type { Job } from '../launcher/job.ts'
 import type { Output } from '../launcher/output.ts'
 import { warnOfIgnored } from '../nearest.ts'
+import { COMPILER, loadingOptions } from '../node-options.ts'
 import { ownFile } from '../package.ts'
 import { ranksText } from '../text.ts'
 import { LONG_WAIT, setWaitLimit, SLOW_START } from '../wait-limits.ts'
@@ -51,6 +52,7 @@ export async function startSession(settings: SessionSettings = {}): Promise<Sess
   const { checkGiven, launchServers, IGNORED_BY_SERVERS } = await import('../launcher/index.ts')
   checkGiven(given)
   warnOfIgnored('startSession', given, { ...IGNORED_BY_SERVERS, restarts: 'if a rank dies, start a new session' })
+  addLoadingOptions(environment, given.workingDirectory)
   preloadMessagePack()
   const calls = new SessionCalls()
   const closing = new AbortController()
@@ -109,6 +111,18 @@ export async function startSession(settings: SessionSettings = {}): Promise<Sess
   }, SLOW_START)
   const { length: size }: readonly unknown[] = await run(() => {}).finally(() => clearTimeout(slow))
   return { size, run, close, [Symbol.asyncDispose]: close }
+}
+
+/**
+ * Lets the ranks import modules as this program does. Of the modules that it preloads, they get only a compiler that serves
+ * `import`. Another one may start the session, as for a REPL, and each rank would then start the next one.
+ */
+function addLoadingOptions(environment: Record<string, string | undefined>, directory: string | undefined): void {
+  const isNeeded = (option: string): boolean =>
+    /^"?--import=/.test(option) ? COMPILER.test(option) : !/^"?--require=/.test(option)
+  const options = loadingOptions(directory).filter(isNeeded)
+  const given = environment['NODE_OPTIONS'] ?? process.env['NODE_OPTIONS'] ?? ''
+  if (options.length > 0) environment['NODE_OPTIONS'] = [given, ...options].join(' ').trim()
 }
 
 /** Milliseconds between two looks at the call that runs. */

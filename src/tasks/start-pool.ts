@@ -2,16 +2,16 @@
  * Pools for programs that are no ranks. The ranks load a module and run its exports. This process is their launcher. It replaces ranks
  * that die, that have done enough, or that run a task that was given up.
  */
-import { existsSync, statSync } from 'node:fs'
-import { createRequire } from 'node:module'
+import { statSync } from 'node:fs'
 import * as path from 'node:path'
 import { fileURLToPath, pathToFileURL } from 'node:url'
 import { isDeepStrictEqual } from 'node:util'
-import { MpiError, readOr, refusal, tryWrite } from '../errors.ts'
+import { MpiError, refusal, tryWrite } from '../errors.ts'
 import { LONGEST_DELAY } from '../globals.ts'
 import type { LaunchSettings, PoolJobs } from '../launcher/index.ts'
 import { isOptions, warnOfIgnored } from '../nearest.ts'
 import { watchModule } from '../node-internals.ts'
+import { loadingOptions, profilingOptions } from '../node-options.ts'
 import { ownFile, version } from '../package.ts'
 import { ranksText } from '../text.ts'
 import type { FileOffer } from '../transport/shared-memory/memory-file.ts'
@@ -142,17 +142,16 @@ function withoutLimits(settings: object): Partial<LaunchSettings> {
 }
 
 function jobSettings(file: string, settings: Partial<LaunchSettings>): LaunchSettings {
-  const { environment, hosts, hostfile, workingDirectory = '.' } = settings
+  const { environment, hosts, hostfile, workingDirectory } = settings
   const program = fileURLToPath(ownFile(import.meta.url, '../tasks/worker.js'))
   // Each pool would start the next one.
   if (process.argv[1] === program)
     throw new Error(`${file} starts a pool within a pool; give the tasks a module of their own, which starts nothing`)
   const given = environment?.['NODE_OPTIONS'] ?? process.env['NODE_OPTIONS'] ?? ''
-  const loading = ownOptions(LOADING_OPTION).map((option) => locatePreload(option, workingDirectory))
-  const options = [given, ...loading.map(quote)].join(' ').trim()
+  const options = [given, ...loadingOptions(workingDirectory)].join(' ').trim()
   const module = pathToFileURL(file).href
   // Other hosts may have their Node elsewhere.
-  const words = (hosts ?? hostfile) === undefined ? ownOptions(PROFILING_OPTION) : []
+  const words = (hosts ?? hostfile) === undefined ? profilingOptions() : []
   const command =
     words.length === 0
       ? { program, arguments: [module] }
@@ -164,50 +163,6 @@ function jobSettings(file: string, settings: Partial<LaunchSettings>): LaunchSet
     ...command,
     environment: { ...environment, NODE_OPTIONS: options },
   }
-}
-
-/** Options of Node that change how modules are loaded. Ranks load theirs as this program does. */
-const LOADING_OPTION =
-  /^(-r|--require|--import|--loader|--experimental-loader|-C|--conditions|--enable-source-maps|--preserve-symlinks|--experimental-(strip|transform)-types|--(no-)?experimental-(require|detect)-module)(=|$)/
-
-/**
- * Options by which Node writes profiles. Ranks write theirs beside this program's, under names of their own. In NODE_OPTIONS, these
- * would also reach the processes that tasks start.
- */
-const PROFILING_OPTION = /^--(cpu|heap)-prof(-dir|-interval)?(=|$)/
-const TAKES_NEXT_WORD = /^(-r|-C|--require|--import|--loader|--experimental-loader|--conditions|--\w+-prof-\w+)$/
-/** Node takes no `=` behind a short option. */
-const LONG_NAMES: Readonly<Record<string, string>> = { '-r': '--require', '-C': '--conditions' }
-
-/** The options of this kind on Node's own command line, each as one word: `--require=dotenv/config`. */
-function ownOptions(kind: RegExp): string[] {
-  const words = process.execArgv
-  return words.flatMap((word, index) => {
-    if (!kind.test(word)) return []
-    return TAKES_NEXT_WORD.test(word) ? `${LONG_NAMES[word] ?? word}=${words[index + 1] ?? ''}` : word
-  })
-}
-
-/** An option of Node whose value names a module, with that value. */
-const PRELOADING_OPTION = /^(--require|--import|--loader|--experimental-loader)=(.+)$/s
-/** Node has looked for such modules from here, unless the program has changed its directory before it loaded this file. */
-const FIRST_DIRECTORY = readOr('.', () => process.cwd())
-
-/** If ranks in this directory would not find the module that the option names, returns the option with its file. */
-function locatePreload(option: string, directory: string): string {
-  const [, name, module] = PRELOADING_OPTION.exec(option) ?? []
-  if (module === undefined) return option
-  const find = (from: string): string | undefined =>
-    readOr(undefined, () => createRequire(path.resolve(from, 'program.js')).resolve(module))
-  // A directory that only other hosts have may hold the module.
-  const file = existsSync(directory) && find(directory) === undefined ? find(FIRST_DIRECTORY) : undefined
-  if (file === undefined) return option
-  return `${name}=${name === '--require' ? file : pathToFileURL(file).href}`
-}
-
-/** As `NODE_OPTIONS` needs it. */
-function quote(word: string): string {
-  return /[\s"\\]/.test(word) ? `"${word.replaceAll(/["\\]/g, '\\$&')}"` : word
 }
 
 /** How the ranks of a job run tasks. */

@@ -8,6 +8,7 @@ import { readOr, tryWrite } from '../errors.ts'
 import { nextTurn } from '../globals.ts'
 import { allowFailure, MpiError, version, world } from '../index.ts'
 import { IdMap } from '../linked-list.ts'
+import { COMPILER } from '../node-options.ts'
 import type { OperationState } from '../protocol/control.ts'
 import { LARGE, type Enclosure } from '../protocol/enclosure.ts'
 import { loadNative } from '../transport/native.ts'
@@ -256,7 +257,7 @@ async function load(): Promise<Tasks> {
   // Modules in TypeScript, and modules that cannot find zmpi, are loaded like those of a program. But the pool's program may have a
   // loader for TypeScript itself, which this process has then, too.
   const options = process.env['NODE_OPTIONS'] ?? ''
-  if (!/\b(tsx|ts-node|tsimp|jiti|swc|esbuild)\b/.test(options)) await import('../typescript/loader.ts')
+  if (!COMPILER.test(options)) await import('../typescript/loader.ts')
   // A loader such as `-r ts-node/register` serves only `require`.
   const isRequired =
     /\.c?ts$/.test(MODULE) && /(^| )(-r|--require)[= ]\S*(ts-node|swc-node|esbuild)[/-]register/.test(options)

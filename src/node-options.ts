@@ -1,0 +1,104 @@
+/**
+ * The options of Node that a program passes on to the ranks of its pools and sessions. These ranks import modules of the program, so
+ * they must find and compile them as the program does.
+ */
+import { existsSync, readFileSync } from 'node:fs'
+import { createRequire } from 'node:module'
+import { resolve } from 'node:path'
+import { pathToFileURL } from 'node:url'
+import { readOr } from './errors.ts'
+
+/** Options that change how modules are loaded. Each release of Node has new experimental ones, which mostly do so or add a module. */
+const LOADING_OPTION =
+  /^--(no-)?(require|import|loader|conditions|enable-source-maps|preserve-symlinks|strip-types|require-module|global-search-paths|experimental-[\w-]+)(=|$)/
+
+/**
+ * Options by which Node writes profiles. Ranks write theirs beside this program's, under names of their own. In NODE_OPTIONS, these
+ * would also reach the processes that tasks start.
+ */
+const PROFILING_OPTION = /^--(cpu|heap)-prof(-dir|-interval)?(=|$)/
+
+/** Options with such a name give a process a compiler for TypeScript. zmpi's loader would take the files away from that. */
+export const COMPILER: RegExp = /\b(tsx|ts-node|tsimp|jiti|swc|esbuild)\b/
+
+/** Node has looked for files from here, unless the program has changed its directory before it loaded this file. */
+const FIRST_DIRECTORY = readOr('.', () => process.cwd())
+
+/** The options that ranks in this directory need, as words of NODE_OPTIONS. */
+export function loadingOptions(directory: string = '.'): string[] {
+  return ownOptions(LOADING_OPTION).map((option) => quote(locate(option, directory)))
+}
+
+export function profilingOptions(): string[] {
+  return ownOptions(PROFILING_OPTION)
+}
+
+/** This process's options of one kind, each as one word: `--require=dotenv/config`. */
+function ownOptions(kind: RegExp): string[] {
+  const typed = joinValues(process.execArgv)
+  return [...configuredOptions(typed), ...typed].filter(
+    (option) => kind.test(option) && process.allowedNodeEnvironmentFlags.has(option),
+  )
+}
+
+/** Node takes no `=` behind a short option. */
+const LONG_NAMES: Readonly<Record<string, string>> = { '-r': '--require', '-C': '--conditions' }
+
+/** Among the options of Node, a word without a dash is the value of the word before it. */
+function joinValues(words: readonly string[]): string[] {
+  return words.flatMap((word, index) => {
+    if (!word.startsWith('-')) return []
+    const next = words[index + 1] ?? '-'
+    return next.startsWith('-') ? word : `${LONG_NAMES[word] ?? word}=${next}`
+  })
+}
+
+const CONFIG_OPTION = /^--(?:experimental-(?:default-)?)?config-file(?:=(.+))?$/s
+
+interface NodeConfig {
+  readonly nodeOptions?: Readonly<Record<string, boolean | number | string | readonly string[]>>
+  readonly configs?: readonly { readonly nodeVersion: number; readonly config: NodeConfig }[]
+}
+
+/** Those of Node's configuration file, if the command line names one. Node leaves them out if NODE_OPTIONS is set. */
+function configuredOptions(typed: readonly string[]): string[] {
+  const option = typed.findLast((one) => CONFIG_OPTION.test(one))
+  if (option === undefined || process.env['NODE_OPTIONS'] !== undefined) return []
+  const [, name = 'node.config.json'] = CONFIG_OPTION.exec(option) ?? []
+  const file = resolve(FIRST_DIRECTORY, name)
+  try {
+    // Node takes a byte order mark, too.
+    const whole = JSON.parse(readFileSync(file, 'utf8').trim()) as NodeConfig
+    const major = parseInt(process.versions.node)
+    const { nodeOptions = {} } = whole.configs?.find(({ nodeVersion }) => nodeVersion === major)?.config ?? whole
+    return Object.entries(nodeOptions).flatMap(([key, value]) =>
+      typeof value === 'boolean' ? `--${value ? '' : 'no-'}${key}` : [value].flat().map((one) => `--${key}=${one}`),
+    )
+  } catch (error) {
+    process.emitWarning(
+      `the ranks get no options from ${file}: ${(error as Error).message}; next: give these options on the command line of Node`,
+    )
+    return []
+  }
+}
+
+/** An option whose value names a module or a file, with that value. */
+const OPTION_WITH_FILE = /^(--require|--import|--loader|--experimental-loader|--experimental-package-map)=(.+)$/s
+
+/** If ranks in this directory would not find what the option names, returns the option with its file. */
+function locate(option: string, directory: string): string {
+  const [, name, value] = OPTION_WITH_FILE.exec(option) ?? []
+  if (value === undefined) return option
+  if (name === '--experimental-package-map') return `${name}=${resolve(FIRST_DIRECTORY, value)}`
+  const find = (from: string): string | undefined =>
+    readOr(undefined, () => createRequire(resolve(from, 'program.js')).resolve(value))
+  // A directory that only other hosts have may hold the module.
+  const file = existsSync(directory) && find(directory) === undefined ? find(FIRST_DIRECTORY) : undefined
+  if (file === undefined) return option
+  return `${name}=${name === '--require' ? file : pathToFileURL(file).href}`
+}
+
+/** As `NODE_OPTIONS` needs it. */
+function quote(word: string): string {
+  return /[\s"\\]/.test(word) ? `"${word.replaceAll(/["\\]/g, '\\$&')}"` : word
+}

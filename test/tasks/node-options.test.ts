@@ -1,0 +1,100 @@
+import { execFile } from 'node:child_process'
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { dirname, join } from 'node:path'
+import { promisify } from 'node:util'
+import { expect } from 'chai'
+
+/** Prints the `answer` of a module: here, in a pool, and in a session. Their ranks are in another working directory. */
+const PROGRAM = `
+  import { rmSync } from 'node:fs'
+  import { startPool } from '${import.meta.resolve('zmpi/pool')}'
+  import { startSession } from '${import.meta.resolve('zmpi/session')}'
+  const [name, removed] = process.argv.slice(2)
+  if (removed !== undefined) rmSync(removed)
+  const module = import.meta.resolve('./' + name)
+  await using pool = await startPool(module, { ranks: 1, workingDirectory: '/' })
+  await using ranks = await startSession({ ranks: 1, workingDirectory: '/' })
+  const [inSession] = await ranks.run(async (_, url) => (await import(url)).answer(), module)
+  console.log((await import(module)).answer(), await pool.tasks.answer(), inSession)`
+
+const FILES = {
+  'program.mjs': PROGRAM,
+  'package.json': JSON.stringify({ imports: { '#mode': { development: './mock.mjs', default: './real.mjs' } } }),
+  'mock.mjs': `export default 'mock'`,
+  'real.mjs': `export default 'real'`,
+  'first.cjs': `globalThis.mark = '?'`,
+  'preload.mjs': `globalThis.mark = (globalThis.mark ?? '') + '!'`,
+  'mode.mjs': `import mode from '#mode'; export const answer = () => mode + (globalThis.mark ?? '')`,
+}
+
+const OPTIONS = { import: './preload.mjs', conditions: ['node-addons', 'development'], 'enable-source-maps': false }
+const CONFIG = JSON.stringify({ nodeOptions: OPTIONS })
+
+describe("the ranks of pools and sessions, and their program's options of Node", function () {
+  this.timeout(120_000)
+  let directory = ''
+
+  beforeEach(() => (directory = mkdtempSync(join(tmpdir(), 'zmpi options '))))
+  afterEach(() => rmSync(directory, { recursive: true }))
+
+  /** @param words the options of Node, the program and its arguments */
+  function run(words: string, files: Record<string, string> = {}, NODE_OPTIONS?: string) {
+    for (const [name, text] of Object.entries({ ...FILES, ...files })) {
+      mkdirSync(dirname(join(directory, name)), { recursive: true })
+      writeFileSync(join(directory, name), text)
+    }
+    const env = { ...process.env, NODE_OPTIONS }
+    return promisify(execFile)(process.execPath, words.split(' '), { cwd: directory, env })
+  }
+
+  it('have its conditions, and those of a pool its preloaded modules @more', async () => {
+    const { stdout } = await run('-C development -r ./first.cjs --import ./preload.mjs program.mjs mode.mjs')
+    expect(stdout).to.equal('mock?! mock?! mock\n')
+  })
+
+  it('have its experimental features, but no option that NODE_OPTIONS refuses @more', async () => {
+    const module = `export const answer = () => typeof EventSource`
+    const words = '--experimental-eventsource --experimental-test-module-mocks program.mjs feature.mjs'
+    expect((await run(words, { 'feature.mjs': module })).stdout).to.equal('function function function\n')
+  })
+
+  it('leave TypeScript to its compiler @more', async () => {
+    // It stands for tsx, and compiles only this module.
+    const compiled = `{ format: 'module', source: 'export const answer = () => 42', shortCircuit: true }`
+    const load = `(url, context, next) => (url.endsWith('.mts') ? ${compiled} : next(url, context))`
+    const files = {
+      'tsx/loader.mjs': `import { registerHooks } from 'node:module'; registerHooks({ load: ${load} })`,
+      'decorated.mts': '@((kind) => kind) class A {}; export const answer = (): number => 0',
+    }
+    expect((await run('--import ./tsx/loader.mjs program.mjs decorated.mts', files)).stdout).to.equal('42 42 42\n')
+  })
+
+  const major = parseInt(process.versions.node)
+  const configs = [
+    { nodeVersion: major - 1, config: {} },
+    { nodeVersion: major, config: { nodeOptions: OPTIONS } },
+  ]
+  for (const [kind, option, files] of [
+    ['by its usual name', '--experimental-default-config-file', { 'node.config.json': CONFIG }],
+    ['with a byte order mark', '--experimental-config-file=own.json', { 'own.json': `\uFEFF${CONFIG}` }],
+    ['for several versions', '--experimental-config-file=own.json', { 'own.json': JSON.stringify({ configs }) }],
+  ] as const)
+    it(`have the options of its configuration file ${kind} @more`, async () => {
+      const { stdout } = await run(`${option} program.mjs mode.mjs`, files)
+      expect(stdout).to.equal('mock! mock! mock\n')
+    })
+
+  it('leave that file out if NODE_OPTIONS is set, as Node does @more', async () => {
+    const words = '--experimental-default-config-file program.mjs mode.mjs'
+    const { stdout } = await run(words, { 'node.config.json': CONFIG }, '--no-deprecation')
+    expect(stdout).to.equal('real real real\n')
+  })
+
+  it('start with a warning if that file is gone @more', async () => {
+    const words = '--experimental-config-file=own.json program.mjs mode.mjs own.json'
+    const { stdout, stderr } = await run(words, { 'own.json': CONFIG })
+    expect(stdout).to.equal('mock! real real\n')
+    expect(stderr).to.match(/the ranks get no options from .*own\.json: ENOENT.*; next: /)
+  })
+})
