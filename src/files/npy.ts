@@ -18,10 +18,9 @@ export function codeOf(type: { readonly name: string; readonly BYTES_PER_ELEMENT
   return `${kind}${type.BYTES_PER_ELEMENT}`
 }
 
+/** @param code one that `parseNpyHeader` has returned */
 export function typeOf(code: string): ElementType {
-  const type = TYPED_ARRAYS.find((one) => codeOf(one) === (code === 'b1' ? 'u1' : code))
-  if (type === undefined) throw new TypeError(`this version of Node has no array of ${code}`)
-  return type
+  return TYPED_ARRAYS.find((one) => codeOf(one) === (code === 'b1' ? 'u1' : code)) as ElementType
 }
 
 export function formatHeader(code: string, shape: readonly number[]): Buffer {
@@ -64,7 +63,7 @@ export function parseNpyHeader(header: Buffer, path: string) {
   if (!known) {
     const what = `elements of type ${descr.slice(0, 100)}`
     if (code === 'c8' || code === 'c16') refuseAs(`${what}, complex numbers`, `$.view('f${Number(code.slice(1)) / 2}')`)
-    if (/^[fg]\d/.test(code)) refuseAs(what, `$.astype('${code === 'f2' ? 'f4' : 'f8'}')`)
+    if (/^[fg]\d/.test(code)) refuseAs(what, `$.astype('f8')`)
     if (/^[mM]8/.test(code)) refuseAs(what, `$.astype('i8')`)
     const [, field] = /^\[\('([^']+)'/.exec(descr) ?? []
     if (field !== undefined) refuseAs(`${what}, records`, `$['${field}']`)
