@@ -220,7 +220,11 @@ function hasData(value: unknown): boolean {
 
 /** A class may have its own way to show an instance, which may throw. */
 function textOf(value: unknown): string {
-  return readOr(undefined, () => inspect(value)) ?? readOr('[object]', () => inspect(value, { customInspect: false }))
+  const shown =
+    readOr(undefined, () => inspect(value)) ?? readOr('[object]', () => inspect(value, { customInspect: false }))
+  // Node shows no private data, such as the day of a `Temporal.PlainDate`.
+  const own = shown.endsWith(' {}') ? readOr(shown, () => String(value)) : shown
+  return own.startsWith('[object ') ? shown : own
 }
 
 function isCarried(value: unknown): boolean {

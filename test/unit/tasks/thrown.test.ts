@@ -1,3 +1,4 @@
+/// <reference lib="esnext.temporal" />
 import { AssertionError } from 'node:assert'
 import { mkdtempSync, realpathSync, rmSync, writeFileSync } from 'node:fs'
 import { Session } from 'node:inspector'
@@ -36,6 +37,26 @@ describe('what a task throws', () => {
     expect(there).to.deep.include({ status: 503, data: [1, { retry: true }], config: { url: '/' } })
     expect(there.self).to.equal(there)
     expect(inner).to.include({ message: 'socket', port: 80 }).and.not.to.have.property('onEnd')
+  })
+
+  it('has the text that an instance gives of itself, if all its data is private', async () => {
+    class Price {
+      readonly #cents = 150
+      toString(): string {
+        return `${this.#cents} ct`
+      }
+    }
+    class Token {
+      readonly #secret = 7
+      has(secret: number): boolean {
+        return secret === this.#secret
+      }
+    }
+    const day = Temporal.PlainDate.from('2027-01-08')
+    const { expired, price, token } = await arrived(
+      Object.assign(new Error('late'), { expired: day, price: new Price(), token: new Token() }),
+    )
+    expect([expired, price, token]).to.deep.equal(['2027-01-08', '150 ct', 'Token {}'])
   })
 
   it('has the data of an instance of a class, and text in place of any other instance', async () => {
