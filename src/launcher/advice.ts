@@ -123,7 +123,9 @@ function withoutExcerpt(lines: readonly string[]): readonly string[] {
 /** Node's own errors, and those of zmpi, say in words what is wrong. A relative path is one that the program has given. */
 function isMeant(lines: readonly string[]): boolean {
   return lines.some((line) =>
-    /^(?:\S.* )?(?:MpiError\b|\w*Error \[(?:ERR_|MpiError)|RangeError: ZMPI_|Error: E[A-Z]+: .* '[^'/])/.test(line),
+    /^(?:\S.* )?(?:MpiError\b|\w*Error \[(?:ERR_|MpiError)|RangeError: ZMPI_|Error: Access to this API|Error: E[A-Z]+: .* '[^'/])/.test(
+      line,
+    ),
   )
 }
 
@@ -135,11 +137,20 @@ function withoutFacts(lines: readonly string[], isForeign: (line: string) => boo
   const isKnown = facts.every((fact) =>
     /^ {2}(?:code|url|rank|peer|tag|operation|communicator|input|errno|syscall|path|dest): /.test(fact),
   )
-  if (facts.length === 0 || !isKnown) return lines.filter((line) => !isForeign(line))
+  if (facts.length === 0 || !isKnown) return withoutFrames(lines, isForeign)
   const [, code = ''] = /code: '(\w+)'/.exec(facts.join('\n')) ?? []
   return [...lines.slice(0, start), (lines[start] ?? '').slice(0, -2), ...lines.slice(end + 1)]
     .filter((line) => !isForeign(line))
     .map((line, index) => (index === 0 && !line.includes(code) ? line.replace(/\b(\w*Error):/, `$1 [${code}]:`) : line))
+}
+
+/** The last frame of an error may end with the brace that opens its properties. That brace stays. */
+function withoutFrames(lines: readonly string[], isForeign: (line: string) => boolean): readonly string[] {
+  const kept: string[] = []
+  for (const line of lines)
+    if (!isForeign(line)) kept.push(line)
+    else if (line.endsWith(' {')) kept.push(`${kept.pop() ?? ''} {`)
+  return kept
 }
 
 export function trimEmpty(lines: readonly string[]): readonly string[] {
@@ -181,7 +192,7 @@ const REMEDIES: Readonly<
     withoutLoader,
   ],
   'say "type": "module" in the package.json of this program, or call it .mjs or .mts':
-    /Cannot use import statement outside a module/,
+    /Cannot use import statement outside a module|^\/.*\n[^]*SyntaxError: Unexpected token 'export'/,
   'in a CommonJS file, await stands only in async functions: call the program .mjs, or say "type": "module" in its package.json':
     /^\/.*\n.*\bawait\b.*\n\s*\^{5}\n[^]*SyntaxError: (?:await is only|missing|Unexpected reserved)/,
   'write async before the function in which this await stands':
@@ -190,6 +201,7 @@ const REMEDIES: Readonly<
     /\bMPI\.COMM_WORLD\b[^]*TypeError: Cannot read properties of undefined|ReferenceError: MPI is not defined/,
   "an ES module has no require: write import { world } from 'zmpi', or call the program .cjs if it has no await outside of functions":
     /ReferenceError: (?:require is not defined|Cannot determine .* both '?require)/,
+  'that module awaits outside of functions, so load it by await import(…), not by require': /ERR_REQUIRE_ASYNC_MODULE/,
   'a name that the module of zmpi does not have': [
     /requested module '(zmpi(?:\/\w+)?)' does not provide an export named '(\w+)'|TypeError: (pool|startPool|sharedArray|launch) is not a function/,
     importOf,
@@ -209,6 +221,8 @@ const REMEDIES: Readonly<
   'install it for this program: npm install $1': /Cannot find (?:package|module) '([^'./][^']*)'/,
   "say what it is: import data from './$1' with { type: 'json' }":
     /Module "[^"]*?([^/"]+\.json)" needs an import attribute/,
+  "Node no longer knows assert after an import: write with { type: 'json' }":
+    /\bassert\s*\{\s*type\b[^]*SyntaxError: Unexpected identifier 'assert'/,
   'Node knows no decorators; a compiler does: npm install tsx, then zmpirun -n 2 node --import tsx program.ts':
     /(?:^|[\s{;(])@[\w$]+[^]*SyntaxError: Invalid or unexpected token/,
   'let zmpirun run the program, without node before it: zmpirun -n 2 program.ts':
@@ -223,10 +237,23 @@ const REMEDIES: Readonly<
   'in an ES module, write import.meta.$1name': /ReferenceError: __(dir|file)name is not defined/,
   'a relative path starts from the directory in which zmpirun was called, or from that of --wdir':
     /ENOENT: no such file or directory, \w+ '[^'/]/,
+  'give Node $1; under --permission, each rank needs --allow-fs-read, --allow-net and --allow-addons':
+    /Access to this API has been restricted\. Use (--allow-[\w-]+)/,
   [FREE_DESCRIPTORS]: NO_DESCRIPTOR,
   'write await before the call that makes this value': /is an instance of Promise: a message carries/,
   'leave it out: all ranks run this program, so each has its functions': / is a function: a message carries/,
-  'send its data as a plain object, as in { ...value }': / is an instance of \w+: a message carries/,
+  // The data of these classes is private, so `{ ...value }` would be empty.
+  'send its text, String(value), and make the $1 again from that':
+    / is an instance of (Temporal\.\w+|URL|URLSearchParams): a message carries/,
+  'send its items as an array: [...value]':
+    / is (?:an instance of (?:Iterator|Headers)|.*\[object Generator\].*): a message carries/,
+  'send its bytes: await value.bytes()': / is an instance of (?:Blob|File|Response): a message carries/,
+  'send its chunks one by one: for await (const chunk of value)':
+    / is (?:an instance of (?:Readable|ReadStream|ReadableStream)|.*\[object AsyncGenerator\].*): a message carries/,
+  'take sharedArray of zmpi/shared, or send a typed array, which arrives as a copy':
+    / is an instance of SharedArrayBuffer: a message carries/,
+  'send its data as a plain object, as in { ...value }, which leaves out getters and private fields':
+    / is an instance of \w+: a message carries/,
   'an array has one value for each rank; a typed array may have any length, and each rank gets a block of it':
     /scatter: \d+ values for \d+ ranks/,
   'this communicator has one rank only: to start more, write zmpirun -n 4': /legal: a rank 0 … 0\b/,

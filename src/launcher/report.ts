@@ -308,6 +308,7 @@ function afterStart(code: string | undefined, command: string): string {
   if (code === 'ENOENT' && NODE_COMMAND.test(command))
     return 'this Node was removed, as by an upgrade; start the program again'
   if (code === 'ENOENT') return 'see its first line (#!): the interpreter that it names is not there'
+  if (code === 'ERR_ACCESS_DENIED') return 'under --permission, give Node --allow-child-process and --allow-net'
   return code === 'EAGAIN' || code === 'EMFILE'
     ? 'start fewer ranks here, or raise the limit (ulimit -u, ulimit -n)'
     : `try the command alone: ${command}`

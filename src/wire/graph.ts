@@ -75,7 +75,10 @@ function describeClass(value: object): string {
   const name = prototype?.constructor?.name
   if (typeof name !== 'string' || name === '' || name === 'Object')
     return `an object of the kind ${Object.prototype.toString.call(value)} or with a prototype of its own`
-  return types.isProxy(value) ? `a Proxy of an instance of ${name}` : `an instance of ${name}`
+  if (types.isProxy(value)) return `a Proxy of an instance of ${name}`
+  // The classes of Temporal have their full name only here.
+  const tag = Object.prototype.toString.call(value)
+  return `an instance of ${tag === `[object Temporal.${name}]` ? `Temporal.${name}` : name}`
 }
 
 /** The same bytes, as MessagePack knows them: by this realm's classes. */

@@ -10,14 +10,18 @@ const WORLD = "import { world } from 'zmpi'\n"
 const LEAK = 'for (const all = []; ; ) all.push({ at: [all.length] })'
 const SMALL_HEAP = ['-x', 'NODE_OPTIONS=--max-old-space-size=30']
 
+const sending = (value: string) => ({ 'a.mjs': `${WORLD}await world.send({ part: ${value} }, 0)` })
+
 /** The first file is the program. */
 const MISTAKES: readonly (readonly [name: string, files: Readonly<Record<string, string>>, next: RegExp])[] = [
   ['import in CommonJS', { 'a.js': WORLD, 'package.json': '{ "type": "commonjs" }' }, /^say "type": "module"/],
+  ['export in CommonJS', { 'a.cjs': 'export const x = 1' }, /^say "type": "module"/],
   ['await in CommonJS', { 'a.cjs': 'await null' }, /^in a CommonJS file, await stands only in async functions/],
   ['require in an ES module', { 'a.mjs': "require('zmpi')" }, /^an ES module has no require/],
   ['require beside await', { 'a.js': "require('zmpi')\nawait null" }, /^an ES module has no require/],
   ['await without async', { 'a.mjs': 'function f() { await null }' }, /^write async before/],
   ['await without async in TypeScript', { 'a.mts': 'function f(): void { await null }' }, /^write async before/],
+  ['require of a module that awaits', { 'a.cjs': "require('./b.mjs')", 'b.mjs': 'await null' }, /by await import\(/],
   ['__dirname in an ES module', { 'a.mjs': '__dirname' }, /write import\.meta\.dirname$/],
   ['an import from the wrong module', { 'a.mjs': "import { pool } from 'zmpi'" }, /^pool is in zmpi\/pool/],
   ['an import without extension', { 'a.mjs': "import './b'", 'b.js': '' }, /write '\.\/b\.js'$/],
@@ -26,6 +30,7 @@ const MISTAKES: readonly (readonly [name: string, files: Readonly<Record<string,
   ['a missing package', { 'a.cjs': "require('left-pad')" }, /npm install left-pad$/],
   ['an alias', { 'a.mts': "import '@/b'" }, /^this is an alias of tsconfig\.json/],
   ['JSON without its type', { 'a.mjs': "import './b.json'", 'b.json': '{}' }, /with { type: 'json' }$/],
+  ['JSON with assert', { 'a.mjs': "import b from './b.json' assert { type: 'json' }" }, /^Node no longer knows assert/],
   ['an export of a type', { 'a.mts': "export { T } from './b.mts'", 'b.mts': 'export type T = 1' }, /^if T is a type/],
   [
     'a name that CommonJS hides',
@@ -36,6 +41,14 @@ const MISTAKES: readonly (readonly [name: string, files: Readonly<Record<string,
   ['a decorator', { 'a.mts': '@logged\nclass A {}' }, /^Node knows no decorators/],
   ['JSX', { 'a.mjs': "import './b.jsx'", 'b.jsx': '' }, /^Node knows no JSX/],
   ['a missing await', { 'a.mjs': `${WORLD}const half = world.split(0)\nhalf.barrier()` }, /^half may be a promise/],
+  ['sending a date', sending('Temporal.Now.plainDateISO()'), /^send its text.* the Temporal\.PlainDate again/],
+  ['sending a URL', sending("new URL('file:///')"), /^send its text/],
+  ['sending an iterator', sending('new Map().keys()'), /^send its items/],
+  ['sending a generator', sending('(function* () {})()'), /^send its items/],
+  ['sending a Blob', sending('new Blob([])'), /^send its bytes/],
+  ['sending a stream', sending('new ReadableStream()'), /^send its chunks/],
+  ['sending shared memory', sending('new SharedArrayBuffer(8)'), /^take sharedArray/],
+  ['sending an instance', sending('new (class Point {})()'), /{ \.\.\.value }, which leaves out .*private fields$/],
   ['a relative path', { 'a.cjs': "require('fs').readFileSync('b.txt')" }, /^a relative path starts from/],
   ['a thrown text', { 'a.mjs': "throw 'no'" }, /^throw an Error instead/],
   ['a thrown object', { 'a.mjs': 'throw { code: 42 }' }, /^throw an Error instead/],
@@ -91,6 +104,20 @@ describe('the next step @more', () => {
       'rank 1 was killed by SIGABRT because its heap was full while it ran the task leak',
     )
     expect(nextOf(result)).to.include('--max-old-space-size')
+  })
+
+  it("after a refusal of Node's permission model names the option, and no line of zmpi", async () => {
+    const words = ['-n', '2', '--oversubscribe', 'node', '--permission', '--allow-fs-read=*', 'a.mjs']
+    const result = await run({ 'a.mjs': `${WORLD}await world.barrier()` }, ...words)
+    expect(nextOf(result)).to.match(/^give Node --allow-net; /)
+    expect(result.stderr).not.to.match(/^ {2}\|.*dist\/lib/m)
+  })
+
+  it('after a refusal of the permission model to start ranks names the option', async () => {
+    const text = `import { startSession } from 'zmpi/session'\nawait startSession({ ranks: 1 })`
+    const allowed = ['--allow-fs-read=*', '--allow-fs-write=*', '--allow-child-process']
+    const { stderr } = await run({ 'a.mjs': text }, 'node', '--permission', ...allowed, 'a.mjs')
+    expect(stderr).to.match(/could not be started: ERR_ACCESS_DENIED.*\n.*next: .*--allow-net/)
   })
 
   it('after a limit of virtual memory names that', async () => {

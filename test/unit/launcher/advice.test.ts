@@ -435,6 +435,11 @@ describe('what is said of an uncaught exception', () => {
     expect(shortenStack(own)).to.deep.equal(own)
   })
 
+  it('keeps the brace that opens the properties of an error, if it leaves out the frame before it', () => {
+    const lines = ['Error: late', '    at /home/anna/a.js:1:2', '    at node:internal/main:1:1 {', '  deadline: 7', '}']
+    expect(shortenStack(lines)).to.deep.equal(['Error: late', '    at /home/anna/a.js:1:2 {', '  deadline: 7', '}'])
+  })
+
   it('leaves out the lines of zmpi’s own sources, wherever it is installed', () => {
     const source = fileURLToPath(new URL('../../../../src/tasks/shared.ts', import.meta.url))
     const lines = ['RangeError: start is 5', `    at counter (${source}:51:9)`, '    at /home/anna/a.ts:3:7']
