@@ -106,18 +106,10 @@ describe('the next step @more', () => {
     expect(nextOf(result)).to.include('--max-old-space-size')
   })
 
-  it("after a refusal of Node's permission model names the option, and no line of zmpi", async () => {
-    const words = ['-n', '2', '--oversubscribe', 'node', '--permission', '--allow-fs-read=*', 'a.mjs']
-    const result = await run({ 'a.mjs': `${WORLD}await world.barrier()` }, ...words)
-    expect(nextOf(result)).to.match(/^give Node --allow-net; /)
-    expect(result.stderr).not.to.match(/^ {2}\|.*dist\/lib/m)
-  })
-
-  it('after a refusal of the permission model to start ranks names the option', async () => {
-    const text = `import { startSession } from 'zmpi/session'\nawait startSession({ ranks: 1 })`
-    const allowed = ['--allow-fs-read=*', '--allow-fs-write=*', '--allow-child-process']
-    const { stderr } = await run({ 'a.mjs': text }, 'node', '--permission', ...allowed, 'a.mjs')
-    expect(stderr).to.match(/could not be started: ERR_ACCESS_DENIED.*\n.*next: .*--allow-net/)
+  it("after a refusal of Node's permission model names the option", async () => {
+    const files = { 'a.cjs': "require('node:fs').writeFileSync('b.txt', '')" }
+    const result = await run(files, 'node', '--permission', '--allow-fs-read=*', 'a.cjs')
+    expect(nextOf(result)).to.match(/^give Node --allow-fs-write; /)
   })
 
   it('after a limit of virtual memory names that', async () => {

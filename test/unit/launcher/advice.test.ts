@@ -405,6 +405,14 @@ SyntaxError: Invalid or unexpected token`,
     next: /^correct the variable ZMPI_ALGORITHM, or unset it$/,
   },
   {
+    name: 'a socket of zmpi that the permission model refuses',
+    printed: `Error: Access to this API has been restricted. Use --allow-net to manage permissions.
+    at new Socket (node:net:707:24)
+    at connect (file:///opt/node_modules/zmpi/dist/lib/chunks/communication.js:3971:28)`,
+    left: 'Error: Access to this API has been restricted. Use --allow-net to manage permissions.',
+    next: /^give Node --allow-net; /,
+  },
+  {
     name: 'a text that is thrown',
     printed: `
 node:internal/modules/run_main:123

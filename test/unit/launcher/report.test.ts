@@ -167,6 +167,12 @@ describe('failureBlock', () => {
     expect(block).to.include('fewer ranks')
   })
 
+  it("names the options of Node's permission model that a start needs", () => {
+    const error = Object.assign(new Error('Access to this API has been restricted.'), { code: 'ERR_ACCESS_DENIED' })
+    const block = failureBlock({ ...WITHOUT, rank: RANK, failure: { kind: 'unstartable', rank: 3, error } })
+    expect(block).to.match(/next: .*--allow-net/)
+  })
+
   it('tells a Node that is gone from a missing interpreter', () => {
     const error = Object.assign(new Error('spawn ENOENT'), { code: 'ENOENT' })
     const failure = { kind: 'unstartable', rank: 3, error } as const
