@@ -166,13 +166,20 @@ function programCommand(
   { kind, path }: ResolvedProgram,
   { arguments: words, nodeFlags = [], environment, workingDirectory }: ScriptApplication,
 ): readonly string[] {
-  if (kind === 'executable' && realpathSync(path) !== realpathSync(process.execPath)) return [path, ...words]
+  if (kind === 'executable' && (realpathSync(path) !== realpathSync(process.execPath) || runsPackageScript(words)))
+    return [path, ...words]
   const options = (environment['NODE_OPTIONS'] ?? process.env['NODE_OPTIONS'] ?? '').split(/\s+/)
   // `zmpirun node program.ts` is what many type.
   if (kind === 'executable')
     return nodeCommand(runsTypescript(words, options, workingDirectory) ? LOADER_FLAGS : [], ...nodeFlags, ...words)
   const needsLoader = kind === 'typescript' || importsTypescript(path, options) || !findsZmpi(path)
   return nodeCommand(needsLoader ? LOADER_FLAGS : [], ...nodeFlags, path, ...words)
+}
+
+/** `node --run` starts a further process, as `npm run` does. That one is the rank. */
+function runsPackageScript(words: readonly string[]): boolean {
+  const first = words.find((word) => !word.startsWith('-') || /^--run(=|$)/.test(word))
+  return first?.startsWith('--run') === true
 }
 
 /** Options of Node whose next word is a script, too. */

@@ -182,6 +182,14 @@ describe('a script as program', () => {
       expect(await zmpirun(ranks)).to.include({ stdout: '3\n', stderr: '', code: 0 })
     })
 
+  it('may be a script of package.json that node --run starts @more', async () => {
+    const cwd = mkdtempSync(join(tmpdir(), 'zmpi-run-'))
+    writeFileSync(join(cwd, 'package.json'), JSON.stringify({ scripts: { sum: `node "${program('sum.mjs')}"` } }))
+    const words = ['-n', '3', '--no-label', 'node', '--no-warnings', '--run', 'sum']
+    const result = await zmpirun(words, { cwd }).finally(() => rmSync(cwd, { recursive: true }))
+    expect(result).to.include({ stdout: '3\n', stderr: '', code: 0 })
+  })
+
   it('ends the job by a failure behind such a program, too @more', async () => {
     const words = ['sh', '-c', `node "$0" -e "process.exit(Number(process.env.ZMPI_RANK) * 7)"`, wrapper]
     expect((await zmpirun(['-n', '2', ...words])).code).to.equal(7)
