@@ -26,6 +26,8 @@ const resolve: ResolveHookSync = (specifier, context, nextResolve) => {
 const load: LoadHookSync = (url, context, nextLoad) => {
   // Those of packages are left to a loader that takes them, such as tsx. Node refuses them.
   if (!TYPESCRIPT.test(url) || url.includes('/node_modules/')) return nextLoad(url, context)
+  // An import with a type wants the file as data, so it must not run.
+  if (context.importAttributes?.['type'] !== undefined) return nextLoad(url, context)
   const file = fileURLToPath(url)
   const text = readFileSync(file, 'utf8')
   // Node removes types by itself, unless the user has turned that off.

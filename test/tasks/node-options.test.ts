@@ -59,6 +59,15 @@ describe("the ranks of pools and sessions, and their program's options of Node",
     expect((await run(words, { 'feature.mjs': module })).stdout).to.equal('function function function\n')
   })
 
+  it('import a file of TypeScript as text if it does @more', async () => {
+    const files = {
+      'text.mjs': `import text from './kind.mts' with { type: 'text' }; export const answer = () => typeof text`,
+      'kind.mts': 'enum Kind { first }; export default Kind.first',
+    }
+    const { stdout } = await run('--experimental-import-text program.mjs text.mjs', files)
+    expect(stdout).to.equal('string string string\n')
+  })
+
   it('leave TypeScript to its compiler @more', async () => {
     // It stands for tsx, and compiles only this module.
     const compiled = `{ format: 'module', source: 'export const answer = () => 42', shortCircuit: true }`

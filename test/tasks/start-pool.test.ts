@@ -444,6 +444,15 @@ describe('a pool that a program starts', function () {
     expect(stdout.split('\n')).to.have.members(['seen', 'runs', 'answer: 42', ''])
   })
 
+  it('runs a module with an enum only on its ranks, also if zmpirun has started its program @more', async () => {
+    const [main, module] = [join(directory, 'main.mts'), join(directory, 'module.mts')]
+    writeFileSync(main, `await import('${new URL('programs/watched.js', import.meta.url).href}')`)
+    writeFileSync(module, `enum Answer { all = 42 }; console.log('runs'); export const answer = () => Answer.all`)
+    const { stdout } = await zmpirun(['-n', '1', main, module])
+    for (const file of [main, module]) rmSync(file)
+    expect(stdout.split('\n')).to.have.members(['runs', 'answer: 42', ''])
+  })
+
   it('leaves a module with decorators to the compiler of its program @more', async () => {
     const at = (name: string): string => join(directory, 'tsx', name)
     mkdirSync(at(''))
