@@ -59,3 +59,8 @@ export class Results {
     return this.#all
   }
 }
+
+/** Minimum, median and maximum as whole numbers: `45 / 56 / 75`. */
+export function rangeText(values: readonly number[]): string {
+  return [Math.min(...values), median(values), Math.max(...values)].map((value) => value.toFixed(0)).join(' / ')
+}

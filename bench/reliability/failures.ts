@@ -6,7 +6,7 @@ import { fileURLToPath } from 'node:url'
 import { parseArgs } from 'node:util'
 import { numberOf, readOptions } from '../../test/support/long-checks.ts'
 import { Run } from '../../test/support/zmpirun.ts'
-import { median } from '../statistics.ts'
+import { rangeText } from '../statistics.ts'
 
 const USAGE = `npm run failures -- [options]
 
@@ -71,8 +71,7 @@ async function killLauncher(run: Run, ranks: number): Promise<Sample> {
 
 function figures(samples: readonly (number | undefined)[]): string {
   const known = samples.filter((sample) => sample !== undefined)
-  if (known.length === 0) return '–'
-  return [Math.min(...known), median(known), Math.max(...known)].map((value) => value.toFixed(0)).join(' / ')
+  return known.length === 0 ? '–' : rangeText(known)
 }
 
 const { only, repeats } = readOptions(USAGE, () => {

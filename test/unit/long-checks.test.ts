@@ -46,6 +46,7 @@ describe('a check that runs for long', () => {
     ['bench/reliability/failures.js', '--repeats', 'many'],
     ['bench/reliability/failures.js', '--only', 'nothing'],
     ['bench/reliability/detection.js', '--repeats', 'many'],
+    ['bench/reliability/three-hosts.js', '--repeats', 'many'],
   ] as const)
     it(`does not pass with ${option} '${value}', as ${script} @more`, () => {
       const { status, stderr } = run(script, option, value)
