@@ -2,6 +2,7 @@
 import { readFileSync, statSync } from 'node:fs'
 import {
   createRequire,
+  getSourceMapsSupport,
   registerHooks,
   setSourceMapsSupport,
   type LoadHookSync,
@@ -34,8 +35,8 @@ const load: LoadHookSync = (url, context, nextLoad) => {
   if (process.features.typescript === 'strip' && knownFormat(file, text) === 'module' && !needsCompiler(text))
     return nextLoad(url, { ...context, format: 'module-typescript' })
   const { source, format } = compileFile(file, text)
-  // Stacks then show the lines of the sources. To read the maps of packages would take time.
-  if (hasSourceMap(source)) setSourceMapsSupport(true, { nodeModules: false })
+  // Stacks then show the lines of the sources. To read the maps of packages would take time, unless the user wants that.
+  if (hasSourceMap(source) && !getSourceMapsSupport().enabled) setSourceMapsSupport(true, { nodeModules: false })
   return { format, source, shortCircuit: true }
 }
 

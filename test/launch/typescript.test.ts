@@ -55,6 +55,7 @@ exports.second = (name: Name): string => name
   'threads.ts': THREADS,
   'threads.mjs': THREADS,
   'plain.mjs': '',
+  'maps.mts': `enum A {}; console.log(process.getBuiltinModule('node:module').getSourceMapsSupport().nodeModules)`,
   'app.mjs': `import { rank } from 'zmpi/pypar'; console.log(rank())`,
   'importer.mjs': `import { world } from 'zmpi'; import { Colour } from './shapes.ts'; console.log(world.size, Colour.Green)`,
   'deep.mjs': `import './importer.mjs'`,
@@ -93,6 +94,10 @@ describe('a folder of programs without a project', () => {
     it(`may be started by ${['node', ...flags].join(' ')}, as many type it @more`, async () => {
       expect((await run('node', ...flags, 'app.ts')).stdout).to.equal('6 6 2 2 1\n'.repeat(2))
     })
+
+  it('keeps the source maps of packages if the user has turned them on @more', async () => {
+    expect((await run('node', '--enable-source-maps', 'maps.mts')).stdout).to.equal('true\ntrue\n')
+  })
 
   it('has its own lines in stacks, and where ranks wait @more', async () => {
     expect((await run('app.ts', 'throw')).stderr).to.include(`${join(directory, 'app.ts')}:9:`)
