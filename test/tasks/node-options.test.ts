@@ -1,5 +1,5 @@
 import { execFile } from 'node:child_process'
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { mkdirSync, mkdtempSync, realpathSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { promisify } from 'node:util'
@@ -77,6 +77,16 @@ describe("the ranks of pools and sessions, and their program's options of Node",
       'decorated.mts': '@((kind) => kind) class A {}; export const answer = (): number => 0',
     }
     expect((await run('--import ./tsx/loader.mjs program.mjs decorated.mts', files)).stdout).to.equal('42 42 42\n')
+  })
+
+  it('get the whole path of its package map @more', async () => {
+    const files = {
+      'map.json': JSON.stringify({ packages: { program: { url: './' } } }),
+      'options.mjs': `import { loadingOptions } from '${import.meta.resolve('../../src/node-options.js')}'
+        console.log(loadingOptions('/').join())`,
+    }
+    const { stdout } = await run('--experimental-package-map map.json options.mjs', files)
+    expect(stdout).to.equal(`"--experimental-package-map=${join(realpathSync(directory), 'map.json')}"\n`)
   })
 
   const major = parseInt(process.versions.node)
