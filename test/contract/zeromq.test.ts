@@ -337,6 +337,8 @@ describe('ZeromqTransport', () => {
       const onward = connect(Number(/\d+$/.exec(to.address)?.[0]), '127.0.0.1')
       for (const end of [socket, onward]) sockets.push(end.on('error', () => undefined))
       socket.pipe(onward).pipe(socket)
+      // The sender may close before it has read the receiver's hello. The pipes then neither end `onward` nor read its rest.
+      socket.on('close', () => onward.end().resume())
     }).listen(0, '127.0.0.1')
     await once(relay, 'listening')
     const from = made('tcp://127.0.0.1:*', async () => `tcp://127.0.0.1:${(relay.address() as AddressInfo).port}`, zero)
