@@ -7,6 +7,7 @@ import { createRequire } from 'node:module'
 import { resolve } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { readOr } from './errors.ts'
+import { quoteForNodeOptions } from './text.ts'
 
 /** Options that change how modules are loaded. Each release of Node has new experimental ones, which mostly do so or add a module. */
 const LOADING_OPTION =
@@ -26,7 +27,7 @@ const FIRST_DIRECTORY = readOr('.', () => process.cwd())
 
 /** The options that ranks in this directory need, as words of NODE_OPTIONS. */
 export function loadingOptions(directory: string = '.'): string[] {
-  return ownOptions(LOADING_OPTION).map((option) => quote(locate(option, directory)))
+  return ownOptions(LOADING_OPTION).map((option) => quoteForNodeOptions(locate(option, directory)))
 }
 
 export function profilingOptions(): string[] {
@@ -96,9 +97,4 @@ function locate(option: string, directory: string): string {
   const file = existsSync(directory) && find(directory) === undefined ? find(FIRST_DIRECTORY) : undefined
   if (file === undefined) return option
   return `${name}=${name === '--require' ? file : pathToFileURL(file).href}`
-}
-
-/** As `NODE_OPTIONS` needs it. */
-function quote(word: string): string {
-  return /[\s"\\]/.test(word) ? `"${word.replaceAll(/["\\]/g, '\\$&')}"` : word
 }

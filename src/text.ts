@@ -45,3 +45,8 @@ export function quoteForShell(word: string): string {
   if (isWindows) return quoteForWindows(word)
   return /^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", `'\\''`)}'`
 }
+
+/** In NODE_OPTIONS, only double quotes hold a word together. */
+export function quoteForNodeOptions(word: string): string {
+  return /[\s"\\]/.test(word) ? `"${word.replaceAll(/["\\]/g, '\\$&')}"` : word
+}

@@ -10,6 +10,7 @@ import { resolve } from 'node:path'
 import { nearest } from '../nearest.ts'
 import type { ScriptApplication } from '../protocol/agents.ts'
 import type { TransportChoice } from '../protocol/environment.ts'
+import { quoteForNodeOptions } from '../text.ts'
 import { readTextFile } from './hosts.ts'
 import { MAXIMUM_RANKS, OPTIONS, NAMES, SYNONYMS, UsageError, type OptionName, type Synonym } from './option-table.ts'
 import { readPorts } from './remote/addresses.ts'
@@ -309,11 +310,10 @@ function sameWords({ same = [], when }: Synonym, value: string): readonly string
 
 const NODE_OPTION_WITH_VALUE = /^(-r|--require|--import|--loader|--experimental-loader|-C|--conditions)$/
 
-/** For NODE_OPTIONS, where quotes hold words together. */
+/** The word as NODE_OPTIONS takes it. */
 function nodeOption(word: string): string {
   // `-r=x` would be a file of that name.
-  const long = word.replace(/^-r=/, '--require=').replace(/^-C=/, '--conditions=')
-  return /[\s"\\]/.test(long) ? `"${long.replaceAll(/["\\]/g, '\\$&')}"` : long
+  return quoteForNodeOptions(word.replace(/^-r=/, '--require=').replace(/^-C=/, '--conditions='))
 }
 
 function linesAsParts(text: string): string[] {
