@@ -190,6 +190,22 @@ describe('a script as program', () => {
     expect(result).to.include({ stdout: '3\n', stderr: '', code: 0 })
   })
 
+  it("may run under Node's permission model with the options that docs/platforms.md names @more", async () => {
+    const ofRanks = ['--permission', '--allow-fs-read=*', '--allow-net', '--allow-addons']
+    const sum = await zmpirun(['-n', '3', '--no-label', 'node', ...ofRanks, program('sum.mjs')])
+    expect(sum, sum.stderr).to.include({ stdout: '3\n', code: 0 })
+    const script = `const ranks = await (await import('${import.meta.resolve('zmpi/session')}')).startSession({ ranks: 2 })
+      console.log(String(await ranks.run(({ world, Op }) => world.allreduce(1, Op.sum))))`
+    const ofStarter = [...ofRanks, '--allow-child-process', `--allow-fs-write=${tmpdir()}`]
+    const env = { ...process.env, XDG_RUNTIME_DIR: undefined }
+    const printed = execFileSync(process.execPath, [...ofStarter, '--eval', script], {
+      env,
+      stdio: 'pipe',
+      timeout: 60_000,
+    })
+    expect(String(printed)).to.equal('2,2\n')
+  })
+
   it('ends the job by a failure behind such a program, too @more', async () => {
     const words = ['sh', '-c', `node "$0" -e "process.exit(Number(process.env.ZMPI_RANK) * 7)"`, wrapper]
     expect((await zmpirun(['-n', '2', ...words])).code).to.equal(7)
