@@ -178,12 +178,15 @@ function programCommand(
 
 /** `node --run` starts a further process, as `npm run` does. That one is the rank. */
 function runsPackageScript(words: readonly string[]): boolean {
-  const first = words.find((word) => !word.startsWith('-') || /^--run(=|$)/.test(word))
+  const takesValue = (option: string = ''): boolean => PRELOADING.test(option) || WITH_VALUE.test(option)
+  const first = words.find((word, at) => (word.startsWith('-') ? /^--run(=|$)/.test(word) : !takesValue(words[at - 1])))
   return first?.startsWith('--run') === true
 }
 
 /** Options of Node whose next word is a script, too. */
 const PRELOADING = /^(-r|--require|--import|--loader|--experimental-loader)$/
+/** The other options whose value people write as the next word. Node does not tell which of its options have a value. */
+const WITH_VALUE = /^(-C|--conditions|--env-file(-if-exists)?|--disable-warning|--title)$/
 
 /** Whether Node runs, imports or preloads TypeScript if it gets these words. */
 function runsTypescript(words: readonly string[], options: readonly string[], workingDirectory: string): boolean {

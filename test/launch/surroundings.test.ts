@@ -185,7 +185,7 @@ describe('a script as program', () => {
   it('may be a script of package.json that node --run starts @more', async () => {
     const cwd = mkdtempSync(join(tmpdir(), 'zmpi-run-'))
     writeFileSync(join(cwd, 'package.json'), JSON.stringify({ scripts: { sum: `node "${program('sum.mjs')}"` } }))
-    const words = ['-n', '3', '--no-label', 'node', '--no-warnings', '--run', 'sum']
+    const words = ['-n', '3', '--no-label', 'node', '--no-warnings', '-C', 'development', '--run', 'sum']
     const result = await zmpirun(words, { cwd }).finally(() => rmSync(cwd, { recursive: true }))
     expect(result).to.include({ stdout: '3\n', stderr: '', code: 0 })
   })
