@@ -19,9 +19,6 @@ const LOADING_OPTION =
  */
 const PROFILING_OPTION = /^--(cpu|heap)-prof(-dir|-interval)?(=|$)/
 
-/** Options with such a name give a process a compiler for TypeScript. zmpi's loader would take the files away from that. */
-export const COMPILER: RegExp = /\b(tsx|ts-node|tsimp|jiti|swc|esbuild)\b/
-
 /** Node has looked for files from here, unless the program has changed its directory before it loaded this file. */
 const FIRST_DIRECTORY = readOr('.', () => process.cwd())
 
@@ -97,4 +94,32 @@ function locate(option: string, directory: string): string {
   const file = existsSync(directory) && find(directory) === undefined ? find(FIRST_DIRECTORY) : undefined
   if (file === undefined) return option
   return `${name}=${name === '--require' ? file : pathToFileURL(file).href}`
+}
+
+/** An option that preloads a module, with that module. */
+const PRELOADING_OPTION = /^--(?:require|import|loader|experimental-loader)=(.+)$/s
+const COMPILERS = 'tsx|ts-node|tsimp|jiti|swc|esbuild'
+/** The name of a compiler is a word in the names of its packages, and mostly in those of a project's own files that register it. */
+const COMPILER = new RegExp(`\\b(${COMPILERS})\\b`)
+/** Systems such as Debian and Nix install a package in a directory of its name, outside of any `node_modules`. */
+const PACKAGE_DIRECTORY = new RegExp(`^(node_modules|@?(${COMPILERS})(-node|-register|-kit)?)$`)
+
+/**
+ * The options in a text of NODE_OPTIONS that give a process a compiler for TypeScript, each as one word: `--import=tsx`. zmpi's loader
+ * would take the files away from such a compiler.
+ */
+export function compilerOptions(text: string = ''): string[] {
+  const words = text.match(/(?:[^\s"]|"(?:\\.|[^"\\])*")+/gs) ?? []
+  const unquoted = words.map((word) =>
+    word.replaceAll(/"((?:\\.|[^"\\])*)"/gs, (_, inner: string) => inner.replaceAll(/\\(.)/gs, '$1')),
+  )
+  return joinValues(unquoted).filter((option) => COMPILER.test(nameOf(PRELOADING_OPTION.exec(option)?.[1] ?? '')))
+}
+
+/** A module without the directories that lead to its package or file. A project in `/home/esbuild-plugins` is no compiler. */
+function nameOf(module: string): string {
+  if (!/^(file:|[a-z]:|\.\.?)?[\\/]/i.test(module)) return module
+  const parts = module.split(/[\\/]/)
+  // If no directory is a package, the index is -1, which leaves the name of the file.
+  return parts.slice(parts.findIndex((part) => PACKAGE_DIRECTORY.test(part))).join('/')
 }

@@ -5,7 +5,7 @@ import { Context, SELF, WORLD, type Registry } from '../comm/group.ts'
 import { RankCommunicator } from '../comm/rank-communicator.ts'
 import { pause } from '../globals.ts'
 import * as zmpi from '../index.ts'
-import { COMPILER } from '../node-options.ts'
+import { compilerOptions } from '../node-options.ts'
 import { CHANGES, freedMeanwhileError } from '../p2p/operation.ts'
 import { Outgoing } from '../p2p/outgoing.ts'
 import { describeThrown, onUncaught } from '../tasks/thrown.ts'
@@ -145,8 +145,8 @@ process.on('exit', (code) => {
 })
 // Modules in TypeScript, and modules that cannot find zmpi, are loaded like those of a program. But the session's program may
 // have a compiler that serves `import`, which this process has then, too.
-const [importing = ''] = /--(import|(experimental-)?loader)\b.*/.exec(process.env['NODE_OPTIONS'] ?? '') ?? []
-if (!COMPILER.test(importing)) await import('../typescript/loader.ts')
+const compilers = compilerOptions(process.env['NODE_OPTIONS'])
+if (compilers.every((option) => option.startsWith('--require='))) await import('../typescript/loader.ts')
 await prepareCompiler()
 const file = createFile()?.offer
 void watchOthers()

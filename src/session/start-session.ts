@@ -8,7 +8,7 @@ import type { LaunchSettings } from '../launcher/index.ts'
 import type { Job } from '../launcher/job.ts'
 import type { Output } from '../launcher/output.ts'
 import { warnOfIgnored } from '../nearest.ts'
-import { COMPILER, loadingOptions } from '../node-options.ts'
+import { compilerOptions, loadingOptions } from '../node-options.ts'
 import { ownFile } from '../package.ts'
 import { ranksText } from '../text.ts'
 import { LONG_WAIT, setWaitLimit, SLOW_START } from '../wait-limits.ts'
@@ -119,7 +119,7 @@ export async function startSession(settings: SessionSettings = {}): Promise<Sess
  */
 function addLoadingOptions(environment: Record<string, string | undefined>, directory: string | undefined): void {
   const isNeeded = (option: string): boolean =>
-    /^"?--import=/.test(option) ? COMPILER.test(option) : !/^"?--require=/.test(option)
+    /^"?--import=/.test(option) ? compilerOptions(option).length > 0 : !/^"?--require=/.test(option)
   const options = loadingOptions(directory).filter(isNeeded)
   const given = environment['NODE_OPTIONS'] ?? process.env['NODE_OPTIONS'] ?? ''
   if (options.length > 0) environment['NODE_OPTIONS'] = [given, ...options].join(' ').trim()

@@ -8,7 +8,7 @@ import { readOr, tryWrite } from '../errors.ts'
 import { nextTurn } from '../globals.ts'
 import { allowFailure, MpiError, version, world } from '../index.ts'
 import { IdMap } from '../linked-list.ts'
-import { COMPILER } from '../node-options.ts'
+import { compilerOptions } from '../node-options.ts'
 import type { OperationState } from '../protocol/control.ts'
 import { LARGE, type Enclosure } from '../protocol/enclosure.ts'
 import { loadNative } from '../transport/native.ts'
@@ -256,11 +256,11 @@ function warnOfWaits(operations: readonly OperationState[]): void {
 async function load(): Promise<Tasks> {
   // Modules in TypeScript, and modules that cannot find zmpi, are loaded like those of a program. But the pool's program may have a
   // loader for TypeScript itself, which this process has then, too.
-  const options = process.env['NODE_OPTIONS'] ?? ''
-  if (!COMPILER.test(options)) await import('../typescript/loader.ts')
+  const compilers = compilerOptions(process.env['NODE_OPTIONS'])
+  if (compilers.length === 0) await import('../typescript/loader.ts')
   // A loader such as `-r ts-node/register` serves only `require`.
   const isRequired =
-    /\.c?ts$/.test(MODULE) && /(^| )(-r|--require)[= ]\S*(ts-node|swc-node|esbuild)[/-]register/.test(options)
+    /\.c?ts$/.test(MODULE) && compilers.some((one) => /^--require=.*(ts-node|swc-node|esbuild)[\\/-]register/.test(one))
   const names = isRequired
     ? { default: createRequire(MODULE)(fileURLToPath(MODULE)) as unknown }
     : ((await import(MODULE)) as Record<string, unknown>)

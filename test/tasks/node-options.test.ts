@@ -79,6 +79,17 @@ describe("the ranks of pools and sessions, and their program's options of Node",
     expect((await run('--import ./tsx/loader.mjs program.mjs decorated.mts', files)).stdout).to.equal('42 42 42\n')
   })
 
+  it('compile TypeScript by zmpi if only a directory of the project is named like a compiler @more', async () => {
+    const files = {
+      'esbuild-plugins/mark.mjs': `globalThis.mark = '!'`,
+      'kind.mts': 'enum Kind { first }; export const answer = (): number => Kind.first',
+    }
+    // The program's own Node cannot load an enum.
+    const program = PROGRAM.replace('(await import(module)).answer(), ', '')
+    const words = '--import ./esbuild-plugins/mark.mjs program.mjs kind.mts'
+    expect((await run(words, { ...files, 'program.mjs': program })).stdout).to.equal('0 0\n')
+  })
+
   it('get the whole path of its package map @more', async () => {
     const files = {
       'map.json': JSON.stringify({ packages: { program: { url: './' } } }),
