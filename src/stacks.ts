@@ -32,3 +32,15 @@ export function fileNameOf(place: string): string {
     return name
   }
 }
+
+/** The place that has called a function which is running. Undefined if the program has turned stacks off or changed their form. */
+export function callerOf(running: (...values: never[]) => unknown): StackFrame | undefined {
+  const site: { readonly stack?: unknown } = {}
+  Error.captureStackTrace(site, running)
+  return String(site.stack).split('\n').map(parseFrame).find(Boolean)
+}
+
+/** `server.ts:12` */
+export function nameOfCaller(caller: StackFrame | undefined): string {
+  return caller === undefined ? 'a module' : `${fileNameOf(caller.file)}:${caller.line}`
+}

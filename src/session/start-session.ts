@@ -10,6 +10,7 @@ import type { Output } from '../launcher/output.ts'
 import { warnOfIgnored } from '../nearest.ts'
 import { compilerOptions, loadingOptions } from '../node-options.ts'
 import { ownFile } from '../package.ts'
+import { callerOf, nameOfCaller, type StackFrame } from '../stacks.ts'
 import { ranksText } from '../text.ts'
 import { LONG_WAIT, setWaitLimit, SLOW_START } from '../wait-limits.ts'
 import { preloadMessagePack } from '../wire/codec.ts'
@@ -48,7 +49,7 @@ export async function startSession(settings: SessionSettings = {}): Promise<Sess
     throw new TypeError(`settings is ${String(settings)}; legal: an object, as in { ranks: 4 }`)
   // The program may change its settings after the call.
   const given = { ...settings }
-  const environment = { ...settings.environment }
+  const environment = { ...settings.environment, ZMPI_SESSIONS: withCaller(callerOf(startSession)) }
   const { checkGiven, launchServers, IGNORED_BY_SERVERS } = await import('../launcher/index.ts')
   checkGiven(given)
   warnOfIgnored('startSession', given, { ...IGNORED_BY_SERVERS, restarts: 'if a rank dies, start a new session' })
@@ -114,8 +115,22 @@ export async function startSession(settings: SessionSettings = {}): Promise<Sess
 }
 
 /**
+ * Returns the lines that have started the sessions around this process, with that of a new session. Throws if a line comes twice: the
+ * ranks have then loaded the module that starts them, and each would start further ranks until the machine has no memory left.
+ */
+function withCaller(caller: StackFrame | undefined): string {
+  const outer = process.env['ZMPI_SESSIONS']?.split('\n') ?? []
+  const own = caller === undefined ? 'unknown' : `${caller.file}:${caller.line}`
+  if (!outer.includes(own)) return [...outer, own].join('\n')
+  throw new MpiError(
+    'ERR_LAUNCH',
+    `${nameOfCaller(caller)} starts a session within its own session, because a function imports that module or NODE_OPTIONS preloads it; next: start the session in a module that no rank loads`,
+  )
+}
+
+/**
  * Lets the ranks import modules as this program does. Of the modules that it preloads, they get only a compiler that serves
- * `import`. Another one may start the session, as for a REPL, and each rank would then start the next one.
+ * `import`. Another one may start the session, as for a REPL, which its ranks must not do again.
  */
 function addLoadingOptions(environment: Record<string, string | undefined>, directory: string | undefined): void {
   const isNeeded = (option: string): boolean =>

@@ -13,6 +13,7 @@ import { isOptions, warnOfIgnored } from '../nearest.ts'
 import { watchModule } from '../node-internals.ts'
 import { loadingOptions, profilingOptions } from '../node-options.ts'
 import { ownFile, version } from '../package.ts'
+import { callerOf, nameOfCaller } from '../stacks.ts'
 import { ranksText } from '../text.ts'
 import type { FileOffer } from '../transport/shared-memory/memory-file.ts'
 import { LONG_WAIT, onLongWait, setWaitLimit, SLOW_START } from '../wait-limits.ts'
@@ -146,7 +147,9 @@ function jobSettings(file: string, settings: Partial<LaunchSettings>): LaunchSet
   const program = fileURLToPath(ownFile(import.meta.url, '../tasks/worker.js'))
   // Each pool would start the next one.
   if (process.argv[1] === program)
-    throw new Error(`${file} starts a pool within a pool; give the tasks a module of their own, which starts nothing`)
+    throw new Error(
+      `${nameOfCaller(callerOf(startPool))} starts a pool within a pool, whose ranks load the module of the tasks and all that the program preloads; next: give the tasks a module of their own, and start the pool in a module that no rank loads`,
+    )
   const given = environment?.['NODE_OPTIONS'] ?? process.env['NODE_OPTIONS'] ?? ''
   const options = [given, ...loadingOptions(workingDirectory)].join(' ').trim()
   const module = pathToFileURL(file).href
