@@ -4,7 +4,9 @@
  */
 import { existsSync, readFileSync } from 'node:fs'
 import { isBuiltin } from 'node:module'
+import { pathToFileURL } from 'node:url'
 import { Script, constants } from 'node:vm'
+import { readOr } from '../errors.ts'
 import { fileNameOf, parseFrame } from '../stacks.ts'
 
 export interface FunctionText {
@@ -85,14 +87,17 @@ const HELPERS = {
 }
 
 /** Makes the function in this process. It sees globals, and no name from outside of it. */
-export const makeFunction = ({ text, file, line }: FunctionText): AnyFunction =>
-  scriptOf(text, file, String(line))(HELPERS)
+export function makeFunction({ text, file, line }: FunctionText): AnyFunction {
+  const directory = readOr('', () => process.cwd())
+  return scriptOf(text, file, String(line), directory)(HELPERS)
+}
 
-const scriptOf = remembering((text = '', file = '', line) => {
+const scriptOf = remembering((text = '', file = '', line, directory = '') => {
+  // Relative paths of `import()` start from this name. Without one, Node would run each imported module as the main module.
+  const filename = pathToFileURL(`${directory}/`).href
   const make = (expression: string) => {
-    // A relative path of `import()` starts from the working directory if the script has no name of its own.
     const source = `'use strict';({${Object.keys(HELPERS).join()}})=>${'\n'.repeat(Number(line) - 1)}(${expression}\n)\n//# sourceURL=${file}`
-    const script = new Script(source, { importModuleDynamically: constants.USE_MAIN_CONTEXT_DEFAULT_LOADER })
+    const script = new Script(source, { filename, importModuleDynamically: constants.USE_MAIN_CONTEXT_DEFAULT_LOADER })
     return script.runInThisContext() as (helpers: typeof HELPERS) => AnyFunction
   }
   try {

@@ -1,6 +1,6 @@
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { lstatSync, mkdtempSync, readdirSync, rmSync } from 'node:fs'
+import { lstatSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
@@ -31,6 +31,26 @@ describe('a session', function () {
     await ranks.run(({ state, world }) => (state['rank'] = world.rank))
     Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 3500)
     expect(await ranks.run(({ state }) => state['rank'] as number)).to.deep.equal([0, 1, 2])
+  })
+
+  it('imports modules from the working directory, and none of them as the main module @more', async () => {
+    const directory = mkdtempSync(join(tmpdir(), 'zmpi session #'))
+    writeFileSync(join(directory, 'a.mjs'), 'export default import.meta.main')
+    writeFileSync(join(directory, 'b.cjs'), 'module.exports = require.main === module')
+    writeFileSync(join(directory, 'c.mts'), 'export default import.meta.main as boolean')
+    const isMain = async (_: unknown, path: string) => ((await import(path)) as { default: boolean }).default
+    try {
+      ranks = await startSession({ ...SETTINGS, ranks: 1 })
+      // The rank has compiled the function before it changes its directory.
+      await ranks.run(isMain, '').catch(() => {})
+      await ranks.run((_, path) => process.chdir(path), directory)
+      // As in TypeScript, the last one stands for c.mts.
+      for (const path of ['./a.mjs', './b.cjs', './c.mjs'])
+        expect(await ranks.run(isMain, path), path).to.deep.equal([false])
+    } finally {
+      await ranks?.close()
+      rmSync(directory, { recursive: true })
+    }
   })
 
   for (const step of ['open', 'rename'] as const)

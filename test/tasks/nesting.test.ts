@@ -55,6 +55,12 @@ describe('a pool or a session whose ranks start another one', function () {
     expect(stderr).to.include('setup.mjs:6 starts a session within its own session').and.to.include('NODE_OPTIONS')
   })
 
+  it('lets a function import the module that starts its session only as the main module @more', async () => {
+    const main = `export const rank = process.env.ZMPI_RANK
+      if (import.meta.main) console.log(await (await startSession(settings)).run(async () => (await import('./main.mjs')).rank))`
+    expect(await run({ 'main.mjs': main })).to.include({ stdout: "[ '0' ]\n", stderr: '' })
+  })
+
   it('lets another line start a session within a session @more', async () => {
     const files = {
       'inner.mjs': 'export const ranks = await startSession(settings)',
