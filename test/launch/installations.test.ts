@@ -136,7 +136,9 @@ describe('zmpi', () => {
       expect(stdout + stderr).to.match(/ERR_LAUNCH\W+zmpi does not work inside a bundle.*--external:zmpi/)
     })
 
-  it('works with only the files that Next.js and Vercel deploy @more', async () => {
+  it('works with only the files that Next.js and Vercel deploy @more', async function () {
+    // This test takes 9 s on an idle machine.
+    this.timeout(120_000)
     const { fileList } = await nodeFileTrace([program('deployed.mjs')], { base: ROOT })
     for (const file of fileList) cpSync(join(ROOT, file), join(directory, file))
     writeFileSync(join(directory, 'work.mts'), 'export enum Kind { a }\nexport const same = <T>(value: T): T => value')
