@@ -103,11 +103,14 @@ export class Observer {
 
   /** If all ranks have waited in operations for so many seconds, and no packet is on its way: where they wait, and what does not fit together. */
   async standstill(seconds: number): Promise<readonly string[] | undefined> {
-    const states = await this.#surveys.ask(this.#talkative(), false, COMPUTING)
-    const isStill = !this.#isStopped && states.size === this.#live().length && haveWaited(states, seconds)
-    return isStill && missingPackets(states).length === 0
-      ? [...waitLines(states), ...standstillLines(states)]
-      : undefined
+    const askIfStill = async (): Promise<States | undefined> => {
+      const states = await this.#surveys.ask(this.#talkative(), false, COMPUTING)
+      const isStill = !this.#isStopped && states.size === this.#live().length && haveWaited(states, seconds)
+      return isStill && missingPackets(states).length === 0 ? states : undefined
+    }
+    // A rank may read the question together with what ends its wait. Only its second answer then shows that.
+    const states = (await askIfStill()) && (await askIfStill())
+    return states && [...waitLines(states), ...standstillLines(states)]
   }
 
   /** Ranks that may still send. */

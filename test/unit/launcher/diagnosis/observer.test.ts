@@ -133,6 +133,12 @@ describe('Observer', () => {
     expect(await linesWith(), 'while a rank computes').to.equal(undefined)
   })
 
+  it('names no wait that has ended just behind the answer of its rank', async () => {
+    const long = waits({ blocked: false, seconds: 5 })
+    const observer = observe(states(long, long), states(long, { ...long, phase: 'elsewhere' }))
+    expect(await observer.standstill(5)).to.equal(undefined)
+  })
+
   it('is silent once it is stopped', async () => {
     const observer = observe(still)
     for (const rank of [0, 1]) observer.heard(rank, { type: 'blocked' })
