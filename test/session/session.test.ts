@@ -38,15 +38,15 @@ describe('a session', function () {
     writeFileSync(join(directory, 'a.mjs'), 'export default import.meta.main')
     writeFileSync(join(directory, 'b.cjs'), 'module.exports = require.main === module')
     writeFileSync(join(directory, 'c.mts'), 'export default import.meta.main as boolean')
-    const isMain = async (_: unknown, path: string) => ((await import(path)) as { default: boolean }).default
+    const isMain = (path: string) =>
+      ranks?.run(async (_, name) => ((await import(name)) as { default: boolean }).default, path)
     try {
       ranks = await startSession({ ...SETTINGS, ranks: 1 })
       // The rank has compiled the function before it changes its directory.
-      await ranks.run(isMain, '').catch(() => {})
+      await isMain('data:text/javascript,')
       await ranks.run((_, path) => process.chdir(path), directory)
       // As in TypeScript, the last one stands for c.mts.
-      for (const path of ['./a.mjs', './b.cjs', './c.mjs'])
-        expect(await ranks.run(isMain, path), path).to.deep.equal([false])
+      for (const path of ['./a.mjs', './b.cjs', './c.mjs']) expect(await isMain(path), path).to.deep.equal([false])
     } finally {
       await ranks?.close()
       rmSync(directory, { recursive: true })
