@@ -49,7 +49,7 @@ export async function startSession(settings: SessionSettings = {}): Promise<Sess
     throw new TypeError(`settings is ${String(settings)}; legal: an object, as in { ranks: 4 }`)
   // The program may change its settings after the call.
   const given = { ...settings }
-  const environment = { ...settings.environment, ZMPI_SESSIONS: withCaller(callerOf(startSession)) }
+  const environment = { ...settings.environment, ZMPI_SESSIONS: sessionLinesWith(callerOf(startSession)) }
   const { checkGiven, launchServers, IGNORED_BY_SERVERS } = await import('../launcher/index.ts')
   checkGiven(given)
   warnOfIgnored('startSession', given, { ...IGNORED_BY_SERVERS, restarts: 'if a rank dies, start a new session' })
@@ -118,7 +118,7 @@ export async function startSession(settings: SessionSettings = {}): Promise<Sess
  * Returns the lines that have started the sessions around this process, with that of a new session. Throws if a line comes twice: the
  * ranks have then loaded the module that starts them, and each would start further ranks until the machine has no memory left.
  */
-function withCaller(caller: StackFrame | undefined): string {
+function sessionLinesWith(caller: StackFrame | undefined): string {
   const outer = process.env['ZMPI_SESSIONS']?.split('\n') ?? []
   const own = caller === undefined ? 'unknown' : `${caller.file}:${caller.line}`
   if (!outer.includes(own)) return [...outer, own].join('\n')
