@@ -1,6 +1,6 @@
 /**
- * The options of Node that a program passes on to the ranks of its pools and sessions. These ranks import modules of the program, so
- * they must find and compile them as the program does.
+ * The options of Node: how to read them, and which ones a program passes on to the ranks of its pools and sessions. These ranks import
+ * modules of the program, so they must find and compile them as the program does.
  */
 import { existsSync, readFileSync } from 'node:fs'
 import { createRequire } from 'node:module'
@@ -8,6 +8,21 @@ import { resolve } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { readOr } from './errors.ts'
 import { quoteForNodeOptions } from './text.ts'
+
+/** Options whose value is a module that runs before the program. */
+export const PRELOADING: RegExp = /^(-r|--require|--import|--loader|--experimental-loader)$/
+
+/** Whether the next word is the value of an option. Node does not tell, so this knows only the options that people write so. */
+export function takesValue(option: string = ''): boolean {
+  return PRELOADING.test(option) || /^(-C|--conditions|--env-file(-if-exists)?|--disable-warning|--title)$/.test(option)
+}
+
+/** The words of a text of NODE_OPTIONS. Undoes `quoteForNodeOptions`. */
+export function splitNodeOptions(text: string = ''): string[] {
+  const unquote = (_: string, quoted: string): string => quoted.replaceAll(/\\(.)/gs, '$1')
+  const words = text.match(/(?:[^\s"]|"(?:\\.|[^"\\])*")+/gs) ?? []
+  return words.map((word) => word.replaceAll(/"((?:\\.|[^"\\])*)"/gs, unquote))
+}
 
 /** Options that change how modules are loaded. Each release of Node has new experimental ones, which mostly do so or add a module. */
 const LOADING_OPTION =
@@ -96,8 +111,6 @@ function locate(option: string, directory: string): string {
   return `${name}=${name === '--require' ? file : pathToFileURL(file).href}`
 }
 
-/** An option that preloads a module, with that module. */
-const PRELOADING_OPTION = /^--(?:require|import|loader|experimental-loader)=(.+)$/s
 const COMPILERS = 'tsx|ts-node|tsimp|jiti|swc|esbuild'
 /** The name of a compiler is a word in the names of its packages, and mostly in those of a project's own files that register it. */
 const COMPILER = new RegExp(`\\b(${COMPILERS})\\b`)
@@ -108,16 +121,15 @@ const PACKAGE_DIRECTORY = new RegExp(`^(node_modules|@?(${COMPILERS})(-node|-reg
  * The options in a text of NODE_OPTIONS that give a process a compiler for TypeScript, each as one word: `--import=tsx`. zmpi's loader
  * would take the files away from such a compiler.
  */
-export function compilerOptions(text: string = ''): string[] {
-  const words = text.match(/(?:[^\s"]|"(?:\\.|[^"\\])*")+/gs) ?? []
-  const unquoted = words.map((word) =>
-    word.replaceAll(/"((?:\\.|[^"\\])*)"/gs, (_, inner: string) => inner.replaceAll(/\\(.)/gs, '$1')),
-  )
-  return joinValues(unquoted).filter((option) => COMPILER.test(nameOf(PRELOADING_OPTION.exec(option)?.[1] ?? '')))
+export function compilerOptions(text?: string): string[] {
+  return joinValues(splitNodeOptions(text)).filter((option) => {
+    const [, name = '', module = ''] = OPTION_WITH_FILE.exec(option) ?? []
+    return PRELOADING.test(name) && COMPILER.test(withoutOuterDirectories(module))
+  })
 }
 
-/** A module without the directories that lead to its package or file. A project in `/home/esbuild-plugins` is no compiler. */
-function nameOf(module: string): string {
+/** A path from its package on, or else its file alone. A project in `/home/esbuild-plugins` is no compiler. */
+function withoutOuterDirectories(module: string): string {
   if (!/^(file:|[a-z]:|\.\.?)?[\\/]/i.test(module)) return module
   const parts = module.split(/[\\/]/)
   // If no directory is a package, the index is -1, which leaves the name of the file.

@@ -8,6 +8,7 @@
  */
 import { resolve } from 'node:path'
 import { nearest } from '../nearest.ts'
+import { takesValue } from '../node-options.ts'
 import type { ScriptApplication } from '../protocol/agents.ts'
 import type { TransportChoice } from '../protocol/environment.ts'
 import { quoteForNodeOptions } from '../text.ts'
@@ -283,7 +284,7 @@ function readPart(before: CommandPart | undefined, words: string[], notes: Set<s
     } else if (name === 'single') isAlone = true
     else if (name === 'app' || name === 'configfile') words.unshift(...linesAsParts(readTextFile(take(1), '--app')))
     else if (process.allowedNodeEnvironmentFlags.has(word.replace(/=[^]*/, ''))) {
-      const takes = inline !== undefined || NODE_OPTION_WITH_VALUE.test(word)
+      const takes = inline !== undefined || takesValue(word)
       nodeOptions.push(nodeOption(takes ? `${word.replace(/=[^]*/, '')}=${take(1)}` : word))
     } else throw unknownOption(word, colonHint(before?.command[0]))
   }
@@ -307,8 +308,6 @@ function sameWords({ same = [], when }: Synonym, value: string): readonly string
     word.replace(/\$([&\d])/g, (_, key: string) => (key === '&' ? value : (groups[Number(key)] ?? ''))),
   )
 }
-
-const NODE_OPTION_WITH_VALUE = /^(-r|--require|--import|--loader|--experimental-loader|-C|--conditions)$/
 
 /** The word as NODE_OPTIONS takes it. */
 function nodeOption(word: string): string {

@@ -21,6 +21,7 @@ import {
 import { basename, delimiter, dirname, extname, join, resolve } from 'node:path'
 import { readOr } from '../errors.ts'
 import { nearest } from '../nearest.ts'
+import { PRELOADING, splitNodeOptions, takesValue } from '../node-options.ts'
 import { ownFile } from '../package.ts'
 import type { ScriptApplication } from '../protocol/agents.ts'
 import { executableNames, hasDirectory } from '../protocol/windows.ts'
@@ -168,7 +169,7 @@ function programCommand(
 ): readonly string[] {
   if (kind === 'executable' && (realpathSync(path) !== realpathSync(process.execPath) || runsPackageScript(words)))
     return [path, ...words]
-  const options = (environment['NODE_OPTIONS'] ?? process.env['NODE_OPTIONS'] ?? '').split(/\s+/)
+  const options = splitNodeOptions(environment['NODE_OPTIONS'] ?? process.env['NODE_OPTIONS'])
   // `zmpirun node program.ts` is what many type.
   if (kind === 'executable')
     return nodeCommand(runsTypescript(words, options, workingDirectory) ? LOADER_FLAGS : [], ...nodeFlags, ...words)
@@ -178,15 +179,9 @@ function programCommand(
 
 /** `node --run` starts a further process, as `npm run` does. That one is the rank. */
 function runsPackageScript(words: readonly string[]): boolean {
-  const takesValue = (option: string = ''): boolean => PRELOADING.test(option) || WITH_VALUE.test(option)
   const first = words.find((word, at) => (word.startsWith('-') ? /^--run(=|$)/.test(word) : !takesValue(words[at - 1])))
   return first?.startsWith('--run') === true
 }
-
-/** Options of Node whose next word is a script, too. */
-const PRELOADING = /^(-r|--require|--import|--loader|--experimental-loader)$/
-/** The other options whose value people write as the next word. Node does not tell which of its options have a value. */
-const WITH_VALUE = /^(-C|--conditions|--env-file(-if-exists)?|--disable-warning|--title)$/
 
 /** Whether Node runs, imports or preloads TypeScript if it gets these words. */
 function runsTypescript(words: readonly string[], options: readonly string[], workingDirectory: string): boolean {

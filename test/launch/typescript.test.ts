@@ -172,12 +172,23 @@ describe('a folder of programs without a project', () => {
 
     for (const words of [
       ['-r', './hook.cjs'],
+      ['--disable-warning', 'ExperimentalWarning', '-r', './hook.cjs'],
       ['node', '-r', './hook.cjs'],
       ['node', '--require=./hook.cjs'],
     ])
       it(`may have its own loader for TypeScript: ${words.join(' ')} @more`, async () => {
         expect((await run(...words, 'hooked.cjs')).stdout).to.equal('own\n'.repeat(2))
       })
+
+    it('may have its own loader for TypeScript at a path with a space @more', async () => {
+      const loader = `import { registerHooks } from 'node:module'
+        const own = { format: 'module', source: 'export default "own"', shortCircuit: true }
+        registerHooks({ load: (url, context, next) => (url.endsWith('.mts') ? own : next(url, context)) })`
+      writeFileSync(join(directory, 'own loader.mjs'), loader)
+      writeFileSync(join(directory, 'by.mts'), 'enum Kind { first }; export default "zmpi"')
+      writeFileSync(join(directory, 'shows-by.mjs'), "import by from './by.mts'; console.log(by)")
+      expect((await run('--import', './own loader.mjs', 'shows-by.mjs')).stdout).to.equal('own\n'.repeat(2))
+    })
 
     it('gets no loader for types that a comment names @more', async () => {
       expect((await run('commented.mjs')).stdout).to.equal('1\n'.repeat(2))
