@@ -14,7 +14,10 @@ export const PRELOADING: RegExp = /^(-r|--require|--import|--loader|--experiment
 
 /** Whether the next word is the value of an option. Node does not tell, so this knows only the options that people write so. */
 export function takesValue(option: string = ''): boolean {
-  return PRELOADING.test(option) || /^(-C|--conditions|--env-file(-if-exists)?|--disable-warning|--title)$/.test(option)
+  return (
+    PRELOADING.test(option) ||
+    /^(-C|--conditions|--env-file(-if-exists)?|--disable-warning|--process-timeout|--title)$/.test(option)
+  )
 }
 
 /** The words of a text of NODE_OPTIONS. Undoes `quoteForNodeOptions`. */

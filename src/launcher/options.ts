@@ -19,6 +19,8 @@ import { readPorts } from './remote/addresses.ts'
 export interface Application extends ScriptApplication {
   /** Ranks of this program, or the fewest and the most; undefined: all slots. */
   readonly ranks: number | readonly [fewest: number, most: number] | undefined
+  /** An option of Node that stands right before the program and has no value. The user may have meant the program as its value. */
+  readonly optionBefore?: string
 }
 
 export interface LaunchOptions {
@@ -102,6 +104,8 @@ function misplacedRanks({ applications, ranksPerHost }: LaunchOptions): string[]
   ]
 }
 
+const SCRIPT = /\.[cm]?[jt]s$/
+
 function readApplication(
   part: CommandPart,
   index: number,
@@ -115,7 +119,7 @@ function readApplication(
     const where = parts.length === 1 ? '' : ` in part ${index + 1} of ${parts.length} (parts are divided by a lone ":")`
     const hint = colonHint(parts[index - 1]?.command[0])
     const [taken = 'zmpirun [options] program [arguments]'] = OPTIONS.flatMap(({ name }) => {
-      const script = part.values.texts(name).find((value) => /\.[cm]?[jt]s$/.test(value))
+      const script = part.values.texts(name).find((value) => SCRIPT.test(value))
       return script === undefined ? [] : `${script} is the value of ${spell(name)}, which needs one`
     })
     throw new UsageError(`no program given${where}: ${taken}${hint}`)
@@ -126,6 +130,7 @@ function readApplication(
     arguments: programArguments,
     environment: readEnvironment(part, surroundings.environment),
     workingDirectory: resolve(surroundings.workingDirectory, part.values.text('wdir') ?? '.'),
+    ...(part.optionBefore === undefined ? {} : { optionBefore: part.optionBefore }),
   }
 }
 
@@ -233,6 +238,7 @@ interface CommandPart {
   readonly values: OptionValues
   /** Options that Node gets, as it spells them. */
   readonly nodeOptions: readonly string[]
+  readonly optionBefore: string | undefined
   readonly command: readonly string[]
 }
 
@@ -253,11 +259,13 @@ function readLine(argv: readonly string[]): {
 function readPart(before: CommandPart | undefined, words: string[], notes: Set<string>): CommandPart {
   const values = new OptionValues()
   const nodeOptions: string[] = []
+  let optionBefore: string | undefined
   let isAlone = false
   for (;;) {
     const [word] = words
     if (word === undefined || word === ':' || !/^-./s.test(word)) break
     words.shift()
+    optionBefore = undefined
     if (word === '--') break
     const [, name = '', inline] = /^--?([^=]+)(?:=([^]*))?$/.exec(word) ?? []
     if (inline !== undefined) words.unshift(inline)
@@ -286,10 +294,11 @@ function readPart(before: CommandPart | undefined, words: string[], notes: Set<s
     else if (process.allowedNodeEnvironmentFlags.has(word.replace(/=[^]*/, ''))) {
       const takes = inline !== undefined || takesValue(word)
       nodeOptions.push(nodeOption(takes ? `${word.replace(/=[^]*/, '')}=${take(1)}` : word))
-    } else throw unknownOption(word, colonHint(before?.command[0]))
+      if (!takes) optionBefore = word
+    } else throw unknownOption(word, takesValue(word) ? words[0] : undefined, colonHint(before?.command[0]))
   }
   const end = isAlone ? -1 : words.indexOf(':')
-  return { values, nodeOptions, command: words.splice(0, end === -1 ? words.length : end) }
+  return { values, nodeOptions, optionBefore, command: words.splice(0, end === -1 ? words.length : end) }
 }
 
 function findSynonym(name: string, words: readonly string[]): Synonym | undefined {
@@ -348,7 +357,14 @@ export function colonHint(program: string | undefined): string {
     : `; if the ":" is an argument of ${quote(program)}, write --single before ${quote(program)}`
 }
 
-function unknownOption(word: string, end: string): UsageError {
+/** The end of a message about a program that cannot be run, and that may be the value of an option of Node. */
+export function valueHint({ optionBefore, program, arguments: words }: Application): string {
+  if (optionBefore === undefined || words.length === 0 || SCRIPT.test(program)) return ''
+  return `; if ${quote(program)} is the value of ${optionBefore}, write ${optionBefore}=${quote(program)}`
+}
+
+/** @param value the next word, if it is known to belong to the option */
+function unknownOption(word: string, value: string | undefined, end: string): UsageError {
   // zsh does not divide $OPTIONS into words.
   const [, quoted] = /^--?([\w-]+) +\S/.exec(word) ?? []
   if (quoted !== undefined && NAMES.includes(quoted))
@@ -363,7 +379,8 @@ function unknownOption(word: string, end: string): UsageError {
     nearest(bare, NAMES) ?? nearest(bare, ofNode) ?? ofNode.find((option) => bare.length > 4 && option.startsWith(bare))
   const advice = near === undefined ? adviceBySynonym(bare) : `did you mean ${spell(near)}?`
   if (advice !== undefined) return new UsageError(`unknown option ${quote(name)}: ${advice}${end}`)
-  const ofNodeAlone = `; for an option that only Node itself takes write zmpirun -n 2 node ${quote(word)} program.js`
+  const typed = value === undefined ? quote(word) : `${quote(word)} ${quote(value)}`
+  const ofNodeAlone = `; for an option that only Node itself takes write zmpirun -n 2 node ${typed} program.js`
   return new UsageError(
     `unknown option ${quote(name)}: zmpirun --help shows all${word.startsWith('--') ? ofNodeAlone : ''}${end}`,
   )

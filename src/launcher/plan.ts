@@ -12,7 +12,7 @@ import { findAllocation, parseHostList, parseHostfile, readTextFile, schedulerOf
 import { isInFlux, type Allocation, type HostEntry } from './hosts.ts'
 import { judge, resolveHosts, type Demand, type Machine } from './machine.ts'
 import { map, type Host, type Mapping } from './mapping.ts'
-import { colonHint, type LaunchOptions } from './options.ts'
+import { colonHint, valueHint, type LaunchOptions } from './options.ts'
 
 import { hasTaskset, isNode, resolveProgram, usesOtherMpi, type ResolvedProgram } from './program.ts'
 import { UsageError } from './option-table.ts'
@@ -67,7 +67,7 @@ export function planJob(
       'the system hides its network interfaces from this process, so it cannot use other hosts: allow netlink (systemd: add AF_NETLINK to RestrictAddressFamilies)',
     )
   const programs = options.applications.map((application, index, all) =>
-    resolveProgram(application, environment, colonHint(all[index - 1]?.program)),
+    resolveProgram(application, environment, `${valueHint(application)}${colonHint(all[index - 1]?.program)}`),
   )
   const here = mapping.placements.filter(({ host }) => host.isLocal)
   const near = here.length

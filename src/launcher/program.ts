@@ -55,7 +55,10 @@ const INTERPRETERS: Readonly<Record<string, string>> = {
   '.jsx': 'node --import tsx',
 }
 
-/** @param hint ends the message if there is no such program @throws {UsageError} with exit status 127, or 126 if it cannot be run */
+/**
+ * @param hint ends the message if the program is refused
+ * @throws {UsageError} with exit status 127 if there is no such program, or 126 if it cannot be run
+ */
 export function resolveProgram(
   application: ScriptApplication,
   environment: NodeJS.ProcessEnv,
@@ -70,7 +73,8 @@ export function resolveProgram(
   const paths = executableNames(program, environment).map((name) => resolve(workingDirectory, name))
   const path = paths.find((candidate) => inspect(candidate) !== undefined)
   if (path === undefined) throw notFound(application, `there is no ${resolve(workingDirectory, program)}`, hint)
-  check(path, kind)
+  const obstacle = whyNotRunnable(path, kind)
+  if (obstacle !== undefined) throw new UsageError(`cannot run ${path}: ${obstacle}${hint}`, 126)
   return { kind, path }
 }
 
@@ -91,16 +95,14 @@ export function usesOtherMpi(path: string): boolean {
   })
 }
 
-function check(path: string, kind: ResolvedProgram['kind']): void {
-  if (inspect(path)?.isDirectory()) throw new UsageError(`cannot run ${path}: it is a directory`, 126)
-  if (kind === 'executable' && !allows(path, constants.X_OK)) {
-    const interpreter = INTERPRETERS[extname(path)]
-    const advice =
-      interpreter === undefined ? `and its name has none of ${SCRIPTS.join(' ')}` : `or write ${interpreter} before it`
-    throw new UsageError(`cannot run ${path}: it is not executable (chmod +x), ${advice}`, 126)
-  }
-  if (kind !== 'executable' && !allows(path, constants.R_OK))
-    throw new UsageError(`cannot run ${path}: it is not readable`, 126)
+function whyNotRunnable(path: string, kind: ResolvedProgram['kind']): string | undefined {
+  if (inspect(path)?.isDirectory()) return 'it is a directory'
+  if (kind !== 'executable') return allows(path, constants.R_OK) ? undefined : 'it is not readable'
+  if (allows(path, constants.X_OK)) return undefined
+  const interpreter = INTERPRETERS[extname(path)]
+  const advice =
+    interpreter === undefined ? `and its name has none of ${SCRIPTS.join(' ')}` : `or write ${interpreter} before it`
+  return `it is not executable (chmod +x), ${advice}`
 }
 
 function findInPath(application: ScriptApplication, environment: NodeJS.ProcessEnv, hint: string): string {
@@ -112,7 +114,7 @@ function findInPath(application: ScriptApplication, environment: NodeJS.ProcessE
     .filter((candidate) => inspect(candidate)?.isFile())
   const executable = candidates.find((candidate) => allows(candidate, constants.X_OK))
   if (executable !== undefined) return executable
-  if (candidates[0] !== undefined) throw new UsageError(`cannot run ${candidates[0]}: it is not executable`, 126)
+  if (candidates[0] !== undefined) throw new UsageError(`cannot run ${candidates[0]}: it is not executable${hint}`, 126)
   throw notFound(application, 'it is not in PATH', hint)
 }
 

@@ -203,6 +203,12 @@ describe('parseCommandLine', () => {
       `unknown option "--a\\nb\\u001b[2J": zmpirun --help shows all${ofNodeAlone('"--a\\nb\\u001b[2J"')}`,
     ],
     ['--constructor p', `unknown option --constructor: zmpirun --help shows all${ofNodeAlone('--constructor')}`],
+    ['--env-file .env p', `unknown option --env-file: zmpirun --help shows all${ofNodeAlone('--env-file .env')}`],
+    ['--env-file=.env p', `unknown option --env-file: zmpirun --help shows all${ofNodeAlone('--env-file=.env')}`],
+    [
+      '--process-timeout 10s p',
+      `unknown option --process-timeout: zmpirun --help shows all${ofNodeAlone('--process-timeout 10s')}`,
+    ],
     ['--label=yes p', '--label takes no value'],
     ['--label --no-label p', 'give either --label or --no-label, not both'],
     ['-H a --hostfile b p', 'give either --host or --hostfile, not both'],

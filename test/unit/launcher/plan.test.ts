@@ -73,6 +73,15 @@ describe('planJob', () => {
     ['--hostfile DIR a.js', /^--hostfile .*: EISDIR: .* directory/],
     ['--hostfile DIR/bad a.js', /bad:2: slots "x": must be/],
     ['-n 1 a.js : -n 1 c.js', /^program c\.js not found/],
+    ['--max-old-space-size 500 a.js', /; if 500 is the value of --max-old-space-size, write --max-old-space-size=500$/],
+    ['--unhandled-rejections strict -n 2 a.js', /^program strict not found: .* write --unhandled-rejections=strict$/],
+    ['--cpu-prof --cpu-prof-dir ./ a.js', /: it is a directory; if \.\/ is the value of --cpu-prof-dir, write /],
+    ['--redirect-warnings ./hosts a.js', /: it is not executable .* write --redirect-warnings=\.\/hosts$/],
+    // These words are no values.
+    ['--enable-source-maps c.js 5', /^(?!.*the value of)program c\.js not found/],
+    ['--enable-source-maps zzz', /^program zzz not found: it is not in PATH$/],
+    ['--enable-source-maps -n 2 zzz a.js', /^program zzz not found: it is not in PATH$/],
+    ['--cpu-prof-dir=. zzz a.js', /^program zzz not found: it is not in PATH$/],
   ]
   for (const [line, message] of refusals)
     it(`refuses ${line}`, () => {
