@@ -294,8 +294,8 @@ function readPart(before: CommandPart | undefined, words: string[], notes: Set<s
     else if (process.allowedNodeEnvironmentFlags.has(word.replace(/=[^]*/, ''))) {
       const takes = inline !== undefined || takesValue(word)
       nodeOptions.push(nodeOption(takes ? `${word.replace(/=[^]*/, '')}=${take(1)}` : word))
-      if (!takes) optionBefore = word
-    } else throw unknownOption(word, takesValue(word) ? words[0] : undefined, colonHint(before?.command[0]))
+      if (!takes && !word.startsWith('--no-')) optionBefore = word
+    } else throw unknownOption(word, words[0], colonHint(before?.command[0]))
   }
   const end = isAlone ? -1 : words.indexOf(':')
   return { values, nodeOptions, optionBefore, command: words.splice(0, end === -1 ? words.length : end) }
@@ -363,8 +363,14 @@ export function valueHint({ optionBefore, program, arguments: words }: Applicati
   return `; if ${quote(program)} is the value of ${optionBefore}, write ${optionBefore}=${quote(program)}`
 }
 
-/** @param value the next word, if it is known to belong to the option */
-function unknownOption(word: string, value: string | undefined, end: string): UsageError {
+/** An option as a command must have it. If its value was left out, Node would take the program for that. */
+function withValue(option: string, next: string | undefined): string {
+  if (!takesValue(option)) return quote(option)
+  const isMissing = next === undefined || next.startsWith('-') || SCRIPT.test(next)
+  return isMissing ? `${option}=VALUE` : `${option} ${quote(next)}`
+}
+
+function unknownOption(word: string, next: string | undefined, end: string): UsageError {
   // zsh does not divide $OPTIONS into words.
   const [, quoted] = /^--?([\w-]+) +\S/.exec(word) ?? []
   if (quoted !== undefined && NAMES.includes(quoted))
@@ -379,8 +385,7 @@ function unknownOption(word: string, value: string | undefined, end: string): Us
     nearest(bare, NAMES) ?? nearest(bare, ofNode) ?? ofNode.find((option) => bare.length > 4 && option.startsWith(bare))
   const advice = near === undefined ? adviceBySynonym(bare) : `did you mean ${spell(near)}?`
   if (advice !== undefined) return new UsageError(`unknown option ${quote(name)}: ${advice}${end}`)
-  const typed = value === undefined ? quote(word) : `${quote(word)} ${quote(value)}`
-  const ofNodeAlone = `; for an option that only Node itself takes write zmpirun -n 2 node ${typed} program.js`
+  const ofNodeAlone = `; for an option that only Node itself takes write zmpirun -n 2 node ${withValue(word, next)} program.js`
   return new UsageError(
     `unknown option ${quote(name)}: zmpirun --help shows all${word.startsWith('--') ? ofNodeAlone : ''}${end}`,
   )

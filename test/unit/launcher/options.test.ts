@@ -204,6 +204,8 @@ describe('parseCommandLine', () => {
     ],
     ['--constructor p', `unknown option --constructor: zmpirun --help shows all${ofNodeAlone('--constructor')}`],
     ['--env-file .env p', `unknown option --env-file: zmpirun --help shows all${ofNodeAlone('--env-file .env')}`],
+    ['--env-file -n 2 p', `unknown option --env-file: zmpirun --help shows all${ofNodeAlone('--env-file=VALUE')}`],
+    ['--env-file p.js', `unknown option --env-file: zmpirun --help shows all${ofNodeAlone('--env-file=VALUE')}`],
     ['--env-file=.env p', `unknown option --env-file: zmpirun --help shows all${ofNodeAlone('--env-file=.env')}`],
     [
       '--process-timeout 10s p',

@@ -81,6 +81,7 @@ describe('planJob', () => {
     ['--enable-source-maps c.js 5', /^(?!.*the value of)program c\.js not found/],
     ['--enable-source-maps zzz', /^program zzz not found: it is not in PATH$/],
     ['--enable-source-maps -n 2 zzz a.js', /^program zzz not found: it is not in PATH$/],
+    ['--no-warnings 4 a.js', /; for 4 ranks write -n 4$/],
     ['--cpu-prof-dir=. zzz a.js', /^program zzz not found: it is not in PATH$/],
   ]
   for (const [line, message] of refusals)
