@@ -84,6 +84,18 @@ describe('what a rank gets', () => {
     }
   })
 
+  it('is an --env-file in the directory of --wdir, if -- stands before node @more', async () => {
+    const directory = mkdtempSync(join(tmpdir(), 'zmpi env '))
+    try {
+      mkdirSync(join(directory, 'app'))
+      writeFileSync(join(directory, 'app', '.env'), 'COLOUR=red')
+      const words = ['-n', '1', '--wdir', 'app', '--', 'node', '--env-file', '.env', '-p', 'process.env.COLOUR']
+      expect((await zmpirun(words, { cwd: directory })).stdout).to.equal('red\n')
+    } finally {
+      rmSync(directory, { recursive: true })
+    }
+  })
+
   it('is standard input for rank 0, the end of file for the others', async () => {
     const { stdout } = await zmpirun(['-n', '3', program('echo.mjs')], { stdin: 'for one\n' })
     expect(stdout).to.equal('[0] for one\n')
