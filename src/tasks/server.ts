@@ -126,7 +126,8 @@ export function refuseNested(task: string): void {
 
 /** On other ranks, the names of the remote functions never get a value. */
 function explain(error: unknown, tasks: Tasks): unknown {
-  if (!(error instanceof ReferenceError)) return error
+  // `instanceof` throws for a revoked proxy.
+  if (!(Error.isError(error) && error instanceof ReferenceError)) return error
   const [message, name = ''] = /^Cannot access '(.+)' before initialization$/.exec(error.message) ?? ['']
   if (!Object.hasOwn(tasks, name)) return error
   error.message = adviceFor(name)

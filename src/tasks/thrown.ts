@@ -203,11 +203,14 @@ function sendable(value: unknown, copies = new Map<unknown, object>(), depth = 0
   return copy
 }
 
+/** These kinds of objects have other data than named properties. */
+const WITH_INNER_DATA = [Array.isArray, types.isMap, types.isSet, types.isDate, types.isRegExp, types.isArrayBufferView]
+
 /** The properties of an instance that has only data, such as a position or headers. Undefined if its text says more. */
 function dataOf(value: unknown): object | undefined {
   return readOr(undefined, () => {
-    const isCollection = Array.isArray(value) || types.isMap(value) || types.isSet(value)
-    if (typeof value !== 'object' || value === null || isCollection || inspect.custom in value) return undefined
+    if (typeof value !== 'object' || value === null || inspect.custom in value) return undefined
+    if (WITH_INNER_DATA.some((isOne) => isOne(value))) return undefined
     const entries = Object.entries(value).filter(([, own]) => typeof own !== 'function')
     return entries.length > 0 && isCarried(entries) ? Object.fromEntries(entries) : undefined
   })

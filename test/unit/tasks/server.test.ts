@@ -26,6 +26,18 @@ describe('the rank that runs a task', () => {
     }
   })
 
+  it('answers for a task that throws a revoked proxy, such as a finished draft of immer', async () => {
+    const { proxy, revoke } = Proxy.revocable(new Error(), {})
+    revoke()
+    const fail = (): never => {
+      throw proxy
+    }
+    const replies: Reply[] = []
+    const send = (reply: Reply): boolean => replies.push(reply) > 0
+    await perform({ fail }, { task: 'fail', isCall: true, items: [[]] }, { rank: 1, send })
+    expect(replies[0]?.thrown?.value).to.equal('<Revoked Proxy>')
+  })
+
   it('gives each item its own result, although the task fills one object again and again', async () => {
     const [array, map, rows] = [
       new Float64Array(2),

@@ -87,6 +87,20 @@ describe('what a task throws', () => {
     expect(await arrived(() => 1)).to.equal('[Function (anonymous)]')
   })
 
+  it('has text in place of a date, a pattern or bytes of a derived class, whose properties are not their data', async () => {
+    class ZonedDate extends Date {
+      zone = 'Europe/Rome'
+    }
+    class Rule extends RegExp {
+      level = 2
+    }
+    class Bytes extends Uint8Array {}
+    const { due, rule, body } = await arrived({ due: new ZonedDate(0), rule: new Rule('^a+'), body: new Bytes(1000) })
+    expect(due).to.include('1970-01-01').and.to.include('Europe/Rome')
+    expect(rule).to.include('^a+')
+    expect(body).to.include('Bytes(1000)')
+  })
+
   it('arrives although a part of it cannot be read, or its stack is no text', async () => {
     class Closed {
       [inspect.custom](): never {
