@@ -18,7 +18,7 @@ import { Code, isRaw, rawCodeOf, take } from './payload.ts'
 import { TreeDecoder } from './tree-decoder.ts'
 import { TreeEncoder } from './tree-encoder.ts'
 import { KEPT_BYTES, padded } from './tree.ts'
-import { byteLengthOf } from './types.ts'
+import { byteLengthOf, isTransferred } from './types.ts'
 
 /** An encoded value. The next `encode` may use the object again. */
 export interface Encoding {
@@ -123,7 +123,8 @@ export class Codec {
     }
     if (typeof value === 'object' && value !== null) {
       const raw = rawCodeOf(value)
-      if (raw !== undefined) {
+      // A transferred typed array is empty. The graph refuses a transferred ArrayBuffer or DataView.
+      if (raw !== undefined && (raw < Code.ArrayBuffer || !isTransferred(value))) {
         const body = raw === Code.ArrayBuffer ? new Uint8Array(value as ArrayBuffer) : (value as ArrayBufferView)
         return this.#result(raw, body, true)
       }

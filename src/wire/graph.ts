@@ -6,10 +6,11 @@
  * string that UTF-8 cannot carry. `flatten` makes the table, and `inflate` makes the value again.
  */
 import { types } from 'node:util'
+import { withArticle } from '../errors.ts'
 import { defineField, emptyError, fieldsOf } from './error-fields.ts'
 import { hasKeysBesideIndexes, hasOwnKeys, isCarriedString, isEmptyPrototype } from './tree.ts'
 import { FLOAT16, over } from './payload.ts'
-import { classNamed, isTypedArray } from './types.ts'
+import { classNamed, isTransferred, isTypedArray, TRANSFERRED } from './types.ts'
 
 export type Slot = unknown
 export type Node = unknown[]
@@ -164,9 +165,11 @@ class Flattening {
     if (name === undefined) throw new TypeError(`${this.#path()} is ${describeClass(value)}: ${LEGAL}`)
     if (name === 'Error') return this.#describeError(value as Error)
     if (ArrayBuffer.isView(value) || types.isArrayBuffer(value)) {
-      if (isTypedArray(value) && value[Symbol.toStringTag] === 'Float16Array')
-        return [NodeKind.float16, new Uint16Array(value.buffer, value.byteOffset, value.length)]
-      return [NodeKind.bytes, bytesOfThisRealm(value)]
+      if (!isTypedArray(value) && isTransferred(value))
+        throw new TypeError(`${this.#path()} is ${withArticle(name)} ${TRANSFERRED}`)
+      const bytes = bytesOfThisRealm(value)
+      if (!(bytes instanceof Float16Array)) return [NodeKind.bytes, bytes]
+      return [NodeKind.float16, new Uint16Array(bytes.buffer, bytes.byteOffset, bytes.length)]
     }
     if (Array.isArray(value)) return this.#describeArray(value)
     if (name === 'Object') return this.#describeKeys(value, [NodeKind.object])

@@ -9,7 +9,7 @@ import { types } from 'node:util'
 import { fieldsOf } from './error-fields.ts'
 import { newBytes } from './new-memory.ts'
 import { PART_BYTES } from './parts.ts'
-import { rawCodeOf } from './payload.ts'
+import { Code, rawCodeOf } from './payload.ts'
 import {
   CHUNK_CHARACTERS,
   HEAD_WORDS,
@@ -28,7 +28,7 @@ import {
   padded,
   type Shape,
 } from './tree.ts'
-import { bytesOf } from './types.ts'
+import { bytesOf, isTransferred } from './types.ts'
 
 const FIRST_BYTES = 65_536
 const FIRST_TAG_BYTES = 4096
@@ -256,6 +256,7 @@ export class TreeEncoder {
   }
 
   #block(value: object, code: number): boolean {
+    if (code >= Code.ArrayBuffer && isTransferred(value)) return false
     const view = ArrayBuffer.isView(value) ? value : types.isArrayBuffer(value) ? new Uint8Array(value) : undefined
     if (view === undefined) return false
     this.#blocks.push({ view, at: this.#at++, tagAt: this.#tagAt })

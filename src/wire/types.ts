@@ -1,4 +1,5 @@
 /** The typed arrays of the language with their codes, and the envelope by which messages are matched. */
+import { types } from 'node:util'
 import { refusal } from '../errors.ts'
 
 /** Only newer versions of TypeScript's library know Float16Array, so programs must compile without it. */
@@ -50,14 +51,24 @@ export function classNamed(name: string): ArrayConstructor {
   return CLASSES.get(name) as ArrayConstructor
 }
 
-/** True for typed arrays (a Buffer is a Uint8Array too), not for DataView. */
+/** True for typed arrays of any realm (a Buffer is a Uint8Array too), not for DataView. */
 export function isTypedArray(value: unknown): value is TypedArray {
-  return ArrayBuffer.isView(value) && !(value instanceof DataView)
+  return types.isTypedArray(value)
 }
 
 export function checkArray(name: string, value: unknown): asserts value is TypedArray {
   if (!isTypedArray(value)) throw new TypeError(refusal(name, value, 'a typed array'))
 }
+
+/** True for an ArrayBuffer, or a view of one, that has lost its memory: by a transfer, or because a WebAssembly memory has grown. */
+export function isTransferred(value: unknown): boolean {
+  const buffer = ArrayBuffer.isView(value) ? value.buffer : value
+  return types.isArrayBuffer(buffer) && buffer.detached
+}
+
+/** The end of an error's text about such a value. */
+export const TRANSFERRED =
+  'whose memory was transferred; next: copy it before the transfer, or take it anew from a WebAssembly memory that has grown'
 
 /** `view.byteLength`, which takes V8 longer. */
 export function byteLengthOf(view: ArrayBufferView): number {

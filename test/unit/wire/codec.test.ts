@@ -209,10 +209,12 @@ describe('Codec', () => {
 
     it('the type of an array whose memory was transferred, or that has a property named constructor', () => {
       const memory = new ArrayBuffer(8)
-      const arrays = [new Int32Array(memory), Buffer.from(memory), Object.assign(Int8Array.of(1), { constructor: 1 })]
+      const named = Object.assign(Int8Array.of(1), { constructor: 1 })
+      const arrays = [new Int32Array(memory), new Float16Array(memory), Buffer.from(memory), named]
       structuredClone(memory, { transfer: [memory] })
+      const expected = [new Int32Array(0), new Float16Array(0), Buffer.alloc(0), Int8Array.of(1)]
       for (const beside of [1, /only a graph carries it/])
-        expect(arrived({ arrays, beside }).arrays).to.deep.equal([new Int32Array(0), Buffer.alloc(0), Int8Array.of(1)])
+        expect(arrived({ arrays, beside }).arrays).to.deep.equal(expected)
     })
 
     it('cycles of every kind of container', () => {
@@ -336,6 +338,12 @@ describe('Codec', () => {
       expect(copy.memory).to.be.instanceOf(ArrayBuffer).with.property('byteLength', 3)
       expect(copy.failed).to.be.instanceOf(Error).with.property('message', 'x')
       expect(Object.getPrototypeOf(copy)).to.equal(Object.prototype)
+    })
+
+    it('a DataView of another realm', () => {
+      const view = runInNewContext('new DataView(Uint8Array.of(1, 2, 3).buffer, 1)') as DataView
+      for (const copy of [arrived(view), arrived({ view }).view])
+        expect([copy instanceof DataView, copy.byteLength, copy.getUint8(0)]).to.deep.equal([true, 2, 2])
     })
 
     it('views of shared and of resizable memory as plain ones', () => {
@@ -576,6 +584,8 @@ describe('Codec', () => {
     class Stack extends Array<number> {}
     class Bytes extends Uint8Array {}
     const symbol = Symbol('secret')
+    const transferred = new DataView(new ArrayBuffer(8))
+    transferred.buffer.transfer()
 
     for (const [value, complaint] of [
       [() => 1, 'value is a function: a message carries'],
@@ -615,6 +625,8 @@ describe('Codec', () => {
       [new WeakMap(), 'value is an instance of WeakMap'],
       [new WeakRef({}), 'value is an instance of WeakRef'],
       [new SharedArrayBuffer(1), 'value is an instance of SharedArrayBuffer'],
+      [transferred.buffer, 'value is an ArrayBuffer whose memory was transferred'],
+      [transferred, 'value is a DataView whose memory was transferred'],
       [new URL('http://x'), 'value is an instance of URL'],
       [globalThis.Math, '[object Math]'],
       [(function () { return arguments })(), '[object Arguments]'], // prettier-ignore
