@@ -1,16 +1,17 @@
 /** The functions by which a program calls its tasks: a call is a promise, a map is many calls in few messages. */
 import { AsyncResource } from 'node:async_hooks'
-import { inspect, types } from 'node:util'
+import { inspect } from 'node:util'
 import { onAbort } from '../abort.ts'
-import { MpiError, refusal } from '../errors.ts'
+import { MpiError, refusal, show } from '../errors.ts'
 import { LONGEST_DELAY, onTimeout } from '../globals.ts'
 import { Link, LinkedList } from '../linked-list.ts'
 import { isOptions, misspeltOption } from '../nearest.ts'
+import { isTransferred, TRANSFERRED } from '../wire/types.ts'
 import type { Dealer } from './dealer.ts'
 import { Wait } from './demand.ts'
 import { refuseNested } from './server.ts'
 import { nameValue } from './thrown.ts'
-import { copyLast, copyOfFew, packItem, sizeOf } from './values.ts'
+import { copyLast, copyOfFew, copyOfList, packItem, sizeOf } from './values.ts'
 import { afterReplies, Work, type Source } from './work.ts'
 
 export interface PoolOptions {
@@ -539,20 +540,21 @@ async function* asTheyCome(begin: (isBounded: boolean) => MapItems): AsyncGenera
 }
 
 function sourceOf(task: string, items: unknown): ItemSource {
+  if (isTransferred(items)) throw new TypeError(`items of ${task} is ${show(items)} ${TRANSFERRED}`)
   // The program may empty or fill its own list while the map runs.
-  const list = Array.isArray(items) || types.isSet(items) || types.isMap(items) ? Array.from<unknown>(items) : undefined
+  const list = copyOfList(items)
   const source = Object(list ?? items) as Partial<Iterable<unknown> & AsyncIterable<unknown>>
   const { size, length = size } = source as { readonly size?: unknown; readonly length?: unknown }
   const own = source[Symbol.iterator]?.()
   const iterator = own ?? source[Symbol.asyncIterator]?.()
   if (iterator === undefined)
     throw new TypeError(`items of ${task} is ${inspect(items)}; legal: an array or anything else that can be iterated`)
-  const hasNumbers = list?.every((item) => typeof item === 'number')
+  const hasNumbers = Array.isArray(list) && list.every((item) => typeof item === 'number')
   return {
     items: iterator,
     isAsync: own === undefined,
     length: Number.isSafeInteger(length) ? (length as number) : Infinity,
-    numbers: hasNumbers === true ? list : undefined,
+    numbers: hasNumbers ? list : undefined,
     isList: list !== undefined,
   }
 }

@@ -3,15 +3,15 @@
  * record is two words, the type of the value and the length of the record, and then the bytes of the value.
  */
 import * as fs from 'node:fs'
+import { types } from 'node:util'
 import { LARGE, totalLengthOf, SLICE, slicesOf, takeFirst, type Enclosure } from '../protocol/enclosure.ts'
 import { loadNative } from '../transport/native.ts'
-import { bodyOf } from '../wire/body.ts'
 import { Codec } from '../wire/codec.ts'
 import { HUGE_BYTES, newBytes, writePieces } from '../wire/new-memory.ts'
 import { Parts } from '../wire/parts.ts'
 import { allocate, Code, rawCodeOf } from '../wire/payload.ts'
 import { hasKeysBesideIndexes } from '../wire/tree.ts'
-import { bytesOf } from '../wire/types.ts'
+import { bytesOf, classNamed, isTransferred, isTypedArray, type TypedArray } from '../wire/types.ts'
 
 /** The bytes of a value. The next encoding may overwrite them. */
 export interface Encoded {
@@ -71,6 +71,14 @@ export function copyOfFew(values: readonly unknown[], isAlone = true): readonly 
   return all
 }
 
+/** Copies the items of a map, if they are a list. A typed array stays one, because a plain array may take eight times its memory. */
+export function copyOfList(items: unknown): unknown[] | TypedArray | undefined {
+  if (Array.isArray(items) || types.isSet(items) || types.isMap(items)) return Array.from<unknown>(items)
+  // An iterator of the program may give other items than the elements.
+  if (!isTypedArray(items) || items[Symbol.iterator] !== items.values) return undefined
+  return Reflect.construct(classNamed(items[Symbol.toStringTag]), [items]) as TypedArray
+}
+
 /** To copy a rare kind of object, such as a Map, of so many bytes takes as long as to send a message. */
 const RARE_BYTES = 2048
 
@@ -106,7 +114,7 @@ function shallowCopyOf(value: object, isAlone: boolean): object | undefined {
   if (isRecord(value)) return { ...value }
   if (Array.isArray(value)) return hasKeysBesideIndexes(value, value.length) ? undefined : value.slice()
   const isLeaf = value instanceof Date || rawCodeOf(value) !== undefined
-  if (!isLeaf) return undefined
+  if (!isLeaf || isTransferred(value)) return undefined
   return isAlone && ArrayBuffer.isView(value) && value.byteLength >= LARGE ? copyOfArray(value) : codec.copy(value)
 }
 
@@ -138,7 +146,8 @@ export const codec = new Codec()
 /** Throws when a message cannot carry the value. */
 export function encodeRecord(value: unknown): Encoded {
   const { type, bytes, body, rest } = codec.encode(value, LARGE)
-  return { type, length: HEAD_BYTES + bytes, pieces: [bodyOf(body).bytes, ...rest] }
+  // A transferred array is empty, and nothing can read its memory.
+  return { type, length: HEAD_BYTES + bytes, pieces: [bytes === 0 ? new Uint8Array(0) : bytesOf(body), ...rest] }
 }
 
 /** Like `encodeRecord`, but the bytes are a copy that stays. */

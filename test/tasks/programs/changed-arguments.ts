@@ -42,6 +42,12 @@ export async function checkChangedArguments(same: (value: unknown) => Promise<un
   const shared = { n: 1 }
   const pairs = Array.from({ length: 12 }, () => same([shared, new Set([shared])]) as Promise<[object, Set<object>]>)
   for (const [object, set] of await Promise.all(pairs)) equal(set.has(object), true)
+  // An array whose memory was transferred is empty, whether its call waits or not.
+  const [transferred, empty] = [new Float64Array(2), new Float64Array(0)]
+  transferred.buffer.transfer()
+  const many = (value: unknown): unknown[] => Array.from({ length: 200 }, () => value)
+  deepEqual(await Promise.all(many(transferred).map((array) => same(array))), many(empty))
+  deepEqual(await Promise.all(many(transferred).map((array) => same({ array }))), many({ array: empty }))
   const unsendable = [...rowsOf(2000), () => 1]
   const message = /^same\w*: arguments\[0\]\[2000\] is a function: /
   await Promise.all(Array.from({ length: 12 }, () => rejects(same(unsendable), { name: 'TypeError', message })))

@@ -2,6 +2,7 @@ import { getEventListeners } from 'node:events'
 import { Readable } from 'node:stream'
 import { setImmediate, setTimeout } from 'node:timers/promises'
 import { inspect } from 'node:util'
+import { runInNewContext } from 'node:vm'
 import { expect } from 'chai'
 import { Dealer } from '../../../src/tasks/dealer.ts'
 import { checkSettings } from '../../../src/tasks/remotes.ts'
@@ -195,6 +196,30 @@ describe('the dealer of a pool', () => {
       map.set('f', 2)
       await answerAll()
       expect(await results).to.deep.equal([upTo(9), upTo(1000), ['a', 'b'], ['c', 'd'], [['e', 1]]])
+    })
+
+    it('takes the items that a typed array had at the call', async () => {
+      const { task } = tasksOf(dealer)
+      const foreign = runInNewContext('Int32Array.of(1, 2, 3)') as Int32Array
+      const arrays = [Float64Array.from(upTo(1000)), Buffer.from([0, 1, 2, 3]).subarray(1), foreign]
+      const results = Promise.all(arrays.map((items) => task.map(items)))
+      for (const array of arrays) array.fill(7)
+      await answerAll()
+      expect(await results).to.deep.equal([upTo(1000), [1, 2, 3], [1, 2, 3]])
+    })
+
+    it('refuses a typed array whose memory was transferred', () => {
+      const items = new Float64Array(2)
+      items.buffer.transfer()
+      expect(() => tasksOf(dealer).task.map(items)).to.throw(TypeError, 'items of task is a Float64Array whose memory')
+    })
+
+    it('takes the items of a typed array from its own iterator, if it has one', async () => {
+      const { task } = tasksOf(dealer)
+      const pairs = Object.assign(Int8Array.of(1, 2), { [Symbol.iterator]: () => [[1, 2]].values() })
+      const results = task.map(pairs)
+      await answerAll()
+      expect(await results).to.deep.equal([[1, 2]])
     })
 
     it('takes all items of an iterator, whatever size its source states', async () => {
