@@ -22,7 +22,7 @@ import { scatter, scatterInto } from '../collectives/scatter.ts'
 import { Scratch } from '../collectives/scratch.ts'
 import type { Algorithms } from '../collectives/select.ts'
 import type { CollectiveCall, Operation, Signature } from '../collectives/signature.ts'
-import { isDepartureError, isMismatchError, MpiError } from '../errors.ts'
+import { isDepartureError, isMismatchError, MpiError, show } from '../errors.ts'
 import { isPromise } from '../globals.ts'
 import type { BoardCollectives, Round } from '../p2p/board-collectives.ts'
 import type { Endpoint } from '../p2p/endpoint.ts'
@@ -30,7 +30,7 @@ import { callKey, captureCallSite, describeCallSite, freedMeanwhileError, type C
 import { PostedReceive } from '../p2p/receive.ts'
 import type { Limits } from '../p2p/waits.ts'
 import type { Codec } from '../wire/codec.ts'
-import { TAG_MAX, type TypedArray } from '../wire/types.ts'
+import { isTransferred, isTypedArray, TAG_MAX, TRANSFERRED, type TypedArray } from '../wire/types.ts'
 import { checkOptions, checkRoot, limitsOf } from './arguments.ts'
 import { BoardSwitch, meet } from './board-switch.ts'
 import { CallHistory } from './call-history.ts'
@@ -112,7 +112,8 @@ export class CollectiveCalls {
       const result = this.#end(channel, perform(channel, group === this.#context ? this.#verbs : verbs, rest))
       const { sites } = this.#context.endpoint()
       return sites.isNoting ? sites.note(result, call.operation, isNeeded(call, channel.rank)) : result
-    } catch (error) {
+    } catch (thrown) {
+      const error = nameTransferred(thrown, call.operation, rest)
       // A stack has ten calls. Those of an algorithm and the codec would hide the line of the program.
       if (error instanceof Error && describeCallSite(error) === undefined) Error.captureStackTrace(error)
       throw error
@@ -143,6 +144,9 @@ export class CollectiveCalls {
     const { operation } = call
     if (call.root !== undefined) checkRoot(call.root, context.size, operation)
     if (options !== undefined) checkOptions(options, operation)
+    // Such an array is empty, so the call would do nothing. Its length is the quicker check.
+    const { value } = call
+    if (isTypedArray(value) && value.length === 0 && isTransferred(value)) throw transferRefusal(operation, value)
     const limits = limitsOf(options)
     if (this.#broken !== undefined) {
       endpoint.disagreement.told(context.id + 1)
@@ -218,6 +222,16 @@ function performNamed<T>(channel: CollectiveChannel, by: Verbs, rest: readonly u
 async function rejectAfter(result: Promise<unknown>, refuted: Promise<never>): Promise<never> {
   await Promise.allSettled([result, refuted])
   return refuted
+}
+
+function transferRefusal(operation: string, array: unknown): TypeError {
+  return new TypeError(`${operation} got ${show(array)} ${TRANSFERRED}`)
+}
+
+/** If an algorithm cannot copy a transferred array, Node's error names neither the call nor the array. */
+function nameTransferred(error: unknown, operation: string, values: readonly unknown[]): unknown {
+  const array = error instanceof TypeError && error.message.includes('detached') && values.flat().find(isTransferred)
+  return array ? transferRefusal(operation, array) : error
 }
 
 /** The forms with `Into` get the packed elements of a part instead. */

@@ -62,6 +62,27 @@ describe('a value that cannot travel', () => {
     await job.close()
   })
 
+  it('is named as the cause if it is an array whose memory was transferred', async () => {
+    const job = await makeJob(SIZE, overMemory({ seed: 1 }))
+    const array = new Float64Array(SIZE)
+    array.buffer.transfer()
+    const comm = job.ranks[0] as Communicator
+    const calls = {
+      broadcast: () => comm.broadcast(array),
+      scatter: () => comm.scatter(array),
+      allgather: () => comm.allgather(array),
+      gatherInto: () => comm.gatherInto(new Float64Array(0), array),
+      allreduce: () => comm.allreduce(array, Op.sum),
+      scan: () => comm.scan(array, Op.sum),
+      reduceInto: () => comm.reduceInto(array, Op.sum),
+      allreduceInto: () => comm.allreduceInto(array, Op.sum),
+      broadcastInto: () => comm.broadcastInto(array),
+    }
+    for (const [name, call] of Object.entries(calls))
+      expect(call).to.throw(TypeError, `${name} got a Float64Array whose memory was transferred`)
+    await job.close()
+  })
+
   it('leaves the stack of a getter that throws as it is', async () => {
     const job = await makeJob(SIZE, overMemory({ seed: 1 }))
     const value = {

@@ -31,6 +31,13 @@ class Point {
   x = 1
 }
 
+/** An array whose memory is gone, as after a WebAssembly module has grown its own. */
+function transferred(): Float64Array {
+  const array = new Float64Array(size)
+  array.buffer.transfer()
+  return array
+}
+
 const PLAIN = { undefined, null: null, true: true, false: false, 0: 0, 1: 1, '-1': -1, 0.5: 0.5, "'0'": '0', "''": '' }
 const NUMBERS = { '-0': -0, NaN, Infinity, '2^31': 2 ** 31, '1n': 1n }
 
@@ -56,6 +63,7 @@ const ODD: Readonly<Record<string, () => unknown>> = {
   noDoubles: () => doubles(0),
   doubles: () => doubles(size),
   moreDoubles: () => doubles(2 * size),
+  transferred,
   sharedDoubles: () => new Float64Array(new SharedArrayBuffer(8 * size)),
   foreignDoubles: (): unknown => runInNewContext(`new Float64Array(${size})`),
   Int32Array: () => Int32Array.from(doubles(size)),
@@ -193,6 +201,8 @@ async function callOthers(): Promise<void> {
   writeFileSync('lines.txt', 'a\nb\n')
   const grid = (await world.cartesian([1])) as object
   const { same } = await pools.pool({ same: (value: unknown) => value })
+  writeFileSync('tasks.js', 'export const same = (value) => value')
+  const started = await pools.startPool<{ same: (value: unknown) => unknown }>('tasks.js', { ranks: 1 })
   const calls: Readonly<Record<string, readonly [(values: unknown[]) => unknown, ...Signature]>> = {
     shift: [(values) => invoke(grid, 'shift', values), () => [0, 1]],
     rankAt: [(values) => invoke(grid, 'rankAt', values), () => [[0]]],
@@ -207,6 +217,7 @@ async function callOthers(): Promise<void> {
     sharedArray: [(values) => invoke(shared, 'sharedArray', values), () => [Int32Array, 2, world]],
     lines: [(values) => all(invoke(files, 'lines', values)), () => ['lines.txt', world]],
     task: [([value]) => same(value), () => [1]],
+    'task of a started pool': [([value]) => started.tasks.same(value), () => [1]],
     map: [(values) => invoke(same, 'map', values), () => [[1, 2], {}], 'chunkSize', 'retries', 'signal', 'onProgress'],
     completed: [(values) => all(invoke(same, 'completed', values)), () => [[1, 2], {}], 'chunkSize'],
     pool: [async (values) => typeof (await invoke(pools, 'pool', values)), () => [{ abs: Math.abs }, {}], 'retries'],
@@ -222,6 +233,7 @@ async function callOthers(): Promise<void> {
       const isHuge = /^(sharedArray|balancedCounts): 1 = (2\^31|Infinity)$/.test(`${name}: ${what}`)
       if (!isHuge) await record(`${name}: ${what}`, () => call(values))
     }
+  await started.close()
 }
 
 /** Puts an item into a new queue, and takes it. */

@@ -6,13 +6,15 @@ export type Outcomes = Record<string, string>
 /** Cases that differ on purpose. Each pattern matches the name of a case, an arrow, and today's outcome. */
 const INTENDED: readonly RegExp[] = [
   // The release ignored another argument in place of the options, such as the target of a receive or a second list.
-  /= (noDoubles|DataView|promise|\[\]|holes|signal|abortedSignal) → is refused: TypeError: options is /,
+  /= (noDoubles|transferred|DataView|promise|\[\]|holes|signal|abortedSignal) → is refused: TypeError: options is /,
   // Locks had no options. So the release ignored a further argument, also a time or a signal.
   /^(run: 1|acquire: 0) = .* → is refused: TypeError: options is /,
   // The release took any object with a size for a communicator, and gave a rank an array of its own, or no lines.
   /^(sharedArray: 2|lines: 1) = Set → /,
   // The release made a pool without tasks of a promise.
   /^pool: 0 = promise → is refused: TypeError/,
+  // The release reduced or filled nothing, without an error, if the memory of the array was gone.
+  /^((all)?reduce|\w+Into).*[=:] transferred → is refused: TypeError: \w+ got a Float64Array whose memory was/,
   // The release failed to reduce the arrays of another context, as under jest.
   /^(all)?reduce.*foreignDoubles → gives /,
 ]
