@@ -10,7 +10,7 @@ import { crc32 } from 'node:zlib'
 import { show } from '../errors.ts'
 import { sharedMemory } from '../transport/shared-memory/memory-file.ts'
 import { hasKeysBesideIndexes } from '../wire/tree.ts'
-import type { TypedArray } from '../wire/types.ts'
+import { bytesOf, isTransferred, TRANSFERRED, type TypedArray } from '../wire/types.ts'
 import { arrayTypeOf, createArray, type Content, type Description, type StoredArray } from './files.ts'
 
 export type Rows = Readonly<Record<string, number | undefined>>
@@ -58,7 +58,7 @@ export function takeSnapshot(state: object, rows: Rows | undefined): Snapshot {
     common,
     copy(target) {
       for (const { name, offset } of arrays)
-        target.set(bytesOfView((state as Record<string, TypedArray>)[name] as TypedArray), offset)
+        target.set(bytesOf((state as Record<string, TypedArray>)[name] as TypedArray), offset)
       let offset = length
       for (const piece of pieces) {
         target.set(piece, offset)
@@ -156,7 +156,7 @@ class CopyingDeserializer extends DefaultDeserializer {
       type === undefined
         ? new DataView(new ArrayBuffer(view.byteLength))
         : createArray(type, (view as TypedArray).length)
-    bytesOfView(own).set(bytesOfView(view))
+    bytesOf(own).set(bytesOf(view))
     return own
   }
 }
@@ -167,10 +167,6 @@ function checkWholeRows(name: string, width: number, value: unknown): void {
   const { length } = value as TypedArray
   if (length % width !== 0)
     throw new RangeError(`state.${name} has ${length} elements; legal: whole rows of ${width}, as rows.${name} says`)
-}
-
-function bytesOfView({ buffer, byteOffset, byteLength }: ArrayBufferView): Uint8Array {
-  return new Uint8Array(buffer, byteOffset, byteLength)
 }
 
 /** Classes that structuredClone() gives back as they were. */
@@ -228,6 +224,7 @@ class Inspection {
       )
     if (typeof value !== 'object') throw this.#unsavable(`a ${typeof value}`)
     if (value === this.#state) throw this.#unsavable('the state itself')
+    if (isTransferred(value)) throw new TypeError(`${pathOf(this.#steps)} is ${show(value)} ${TRANSFERRED}`)
     const isDirect = this.#steps.length === 1 && types.isTypedArray(value)
     if (!isDirect && (ArrayBuffer.isView(value) || value instanceof ArrayBuffer) && value.byteLength > MOST_BYTES)
       throw new RangeError(
@@ -295,7 +292,7 @@ class Inspection {
     if (byteLength > 0) views.push({ steps: [...this.#steps], view })
     if (this.#rows === undefined) return
     const isDivided = this.#steps.length === 1 && typeof this.#rows[this.#steps[0] as string] === 'number'
-    if (!isDivided) this.digest = crc32(bytesOfView(view), this.digest)
+    if (!isDivided) this.digest = crc32(bytesOf(view), this.digest)
   }
 
   #unsavable(what: string): TypeError {

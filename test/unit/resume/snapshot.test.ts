@@ -226,6 +226,15 @@ describe('a state as a file', () => {
   ] as const)
     it(`refuses ${name} by its name`, () => expect(() => takeSnapshot(state, undefined)).to.throw(TypeError, message))
 
+  it('refuses an array whose memory was transferred by its name', () => {
+    const heat = new Float64Array(2)
+    heat.buffer.transfer()
+    expect(() => takeSnapshot({ heat }, undefined)).to.throw(TypeError, 'state.heat is a Float64Array whose memory was')
+    expect(() => takeSnapshot({ all: [heat.buffer] }, undefined)).to.throw(
+      'state.all[0] is an ArrayBuffer whose memory',
+    )
+  })
+
   it('refuses arrays that overlap, and takes those that only share a buffer', () => {
     const all = new Float64Array(10)
     expect(() => takeSnapshot({ all, half: all.subarray(5) }, undefined)).to.throw(/state\.all and state\.half overlap/)
