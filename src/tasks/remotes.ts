@@ -424,7 +424,7 @@ class MapItems implements Source {
   /** Returns whether the next work has room for a further item. */
   #keep({ done, value }: IteratorResult<unknown, unknown>, most: number): boolean {
     if (this.isOver) return false
-    if (done === true) {
+    if (done) {
       this.#total = this.#given + this.#taken.length
       if (this.#done === this.#total) this.end()
       return false

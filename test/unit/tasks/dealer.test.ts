@@ -222,6 +222,15 @@ describe('the dealer of a pool', () => {
       expect(await results).to.deep.equal([[1, 2]])
     })
 
+    it('ends where a loop would end, also if done is 1', async () => {
+      const { task } = tasksOf(dealer)
+      const steps = [{ done: 0, value: 'a' }, { done: 1 }, { value: 'too far' }, { done: true }]
+      const items = { [Symbol.iterator]: () => ({ next: () => steps.shift() }) } as Iterable<string>
+      const results = task.map(items)
+      await answerAll()
+      expect(await results).to.deep.equal(['a'])
+    })
+
     it('takes all items of an iterator, whatever size its source states', async () => {
       const { task } = tasksOf(dealer)
       const sources = [1, 5, 9, NaN].map((size) => ({ size, [Symbol.iterator]: () => upTo(5).values() }))
