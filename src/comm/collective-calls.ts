@@ -230,7 +230,7 @@ function transferRefusal(operation: string, array: unknown): TypeError {
 
 /** If an algorithm cannot copy a transferred array, Node's error names neither the call nor the array. */
 function nameTransferred(error: unknown, operation: string, values: readonly unknown[]): unknown {
-  const array = error instanceof TypeError && error.message.includes('detached') && values.flat().find(isTransferred)
+  const array = error instanceof TypeError && values.flat().find(isTransferred)
   return array ? transferRefusal(operation, array) : error
 }
 
