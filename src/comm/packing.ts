@@ -2,10 +2,10 @@
  * Parts of typed arrays: a column, a block, every second element. Calls that take a part pack its elements into contiguous
  * memory on the way out, and spread them over the array on the way in.
  */
-import { checkIntegers, isMpiError, refuse } from '../errors.ts'
+import { checkIntegers, isMpiError, refuse, show } from '../errors.ts'
 import { NotedResult } from '../p2p/operation.ts'
 import { inHugePages } from '../wire/new-memory.ts'
-import { classNamed, checkArray, type TypedArray } from '../wire/types.ts'
+import { classNamed, checkArray, isTransferred, TRANSFERRED, type TypedArray } from '../wire/types.ts'
 import { checkOptions } from './arguments.ts'
 
 export interface PartLayout {
@@ -64,16 +64,23 @@ export function part<A extends TypedArray>(array: A, layout: PartLayout): Part<A
     throw new RangeError(`strides has ${strides.length} elements; legal: ${shape.length}, one for each dimension`)
   if (!Number.isInteger(offset)) throw refuse('offset', offset, 'an integer')
   const made = new Part(array, offset, [...shape], [...strides])
-  if (made.length === 0) return made
-  let [first, last] = [offset, offset]
-  for (const [dimension, extent] of shape.entries()) {
-    const reach = (extent - 1) * (strides[dimension] ?? 0)
+  checkReach(made)
+  return made
+}
+
+/** Each use checks again, because the array may have lost elements. They would read as NaN or 0, and take no writes. */
+function checkReach({ array, offset, shape, strides, length }: Part): void {
+  if (length === 0) return
+  let first = offset
+  let last = offset
+  for (let dimension = 0; dimension < shape.length; dimension++) {
+    const reach = ((shape[dimension] ?? 1) - 1) * (strides[dimension] ?? 0)
     if (reach < 0) first += reach
     else last += reach
   }
-  if (first < 0 || last >= array.length)
-    throw new RangeError(`the part reaches from element ${first} to ${last}; the array has 0 … ${array.length - 1}`)
-  return made
+  if (first >= 0 && last < array.length) return
+  if (isTransferred(array)) throw new TypeError(`the part lies in ${show(array)} ${TRANSFERRED}`)
+  throw new RangeError(`the part reaches from element ${first} to ${last}; the array has 0 … ${array.length - 1}`)
 }
 
 /** Calls an operation with contiguous memory instead of a part, and spreads it over the part when that is filled. */
@@ -104,6 +111,7 @@ function stridesOf(shape: readonly number[]): number[] {
 }
 
 export function pack<A extends TypedArray>(from: Part<A>): A {
+  checkReach(from)
   // All typed arrays copy elements alike; the compiler needs one of them.
   const array = from.array as Float64Array
   const Type = classNamed(array[Symbol.toStringTag]) as Float64ArrayConstructor
@@ -117,6 +125,7 @@ export function pack<A extends TypedArray>(from: Part<A>): A {
 }
 
 function spread(from: TypedArray, to: Part): void {
+  checkReach(to)
   const [memory, array] = [from as Float64Array, to.array as Float64Array]
   eachTable(to, (start, at, rows, row, columns, column) => {
     for (let i = 0; i < rows; i++, start += row, at += columns)

@@ -11,7 +11,7 @@ import type { TypedArrayConstructor } from '../tasks/shared.ts'
 import { agree, fromRoot } from '../together.ts'
 import { loadNative } from '../transport/native.ts'
 import { inHugePages } from '../wire/new-memory.ts'
-import { bytesOf, isTypedArray, TYPED_ARRAYS } from '../wire/types.ts'
+import { bytesOf, isTransferred, isTypedArray, TRANSFERRED, TYPED_ARRAYS } from '../wire/types.ts'
 import { checkCall, onAllRanks, withPath } from './calls.ts'
 import * as npy from './npy.ts'
 import { retrying, SHORT_WAIT } from './stale.ts'
@@ -147,6 +147,7 @@ function elementsOf(block: TypedArray | Part): BlockElements {
 }
 
 function describe({ array, shape }: BlockElements, start: readonly number[] | undefined): npy.BlockFacts {
+  if (isTransferred(array)) throw new TypeError(`the block lies in ${show(array)} ${TRANSFERRED}`)
   if (shape.length === 0) throw new RangeError('the block has the shape []; legal: at least one dimension')
   // An empty block may have any shape.
   if (start !== undefined) checkLengths('start', start, npy.elementCount(shape) === 0 ? start.length : shape.length)

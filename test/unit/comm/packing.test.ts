@@ -24,6 +24,17 @@ describe('parts of arrays', () => {
     expect(pack(part(Buffer.from('abc'), { shape: [2], strides: [2] }))).to.deep.equal(Uint8Array.of(97, 99))
   })
 
+  it('refuses a part whose array has lost its elements since', async () => {
+    const memory = new ArrayBuffer(80, { maxByteLength: 80 })
+    const column = part(new Int32Array(memory), { shape: [4], strides: [5] })
+    const filled = fillPart(column, () => Promise.resolve(memory.resize(40)))
+    const shorter = 'the part reaches from element 0 to 15; the array has 0 … 9'
+    expect(await filled.catch((error: unknown) => error)).to.have.property('message', shorter)
+    expect(() => pack(column)).to.throw(RangeError, shorter)
+    memory.transfer()
+    expect(() => pack(column)).to.throw(TypeError, 'the part lies in an Int32Array whose memory was transferred')
+  })
+
   it('spreads what an operation puts into contiguous memory, and touches nothing else', async () => {
     const array = matrix()
     const result = await fillPart(part(array, { offset: 1, shape: [3, 2], strides: [5, 1] }), async (memory) => {

@@ -25,6 +25,12 @@ const TYPES = [Int8Array, Uint8ClampedArray, Uint16Array, Int32Array, Float32Arr
 /** Numbers of elements in a box, and what each is worth. */
 const countOf = (shape: readonly number[]): number => shape.reduce((product, length) => product * length, 1)
 
+function transferred(): Int8Array {
+  const array = new Int8Array(3)
+  array.buffer.transfer()
+  return array
+}
+
 describe('arrays in files', () => {
   const directory = mkdtempSync(join(tmpdir(), 'arrays-'))
   const path = join(directory, 'field.npy')
@@ -145,6 +151,7 @@ describe('arrays in files', () => {
       RangeError,
       /start has 2 numbers; legal: 1/,
     ],
+    ['transferred memory', [[new Int8Array(3)], [transferred()]], TypeError, /block lies in an Int8Array whose memory/],
     ['a number as block', [[new Int8Array(3)], [3 as never]], TypeError, /block is 3; legal: a typed array/],
   ] as const)
     it(`reject on all ranks for blocks with ${name}`, async () => {
