@@ -112,8 +112,7 @@ export class CollectiveCalls {
       const result = this.#end(channel, perform(channel, group === this.#context ? this.#verbs : verbs, rest))
       const { sites } = this.#context.endpoint()
       return sites.isNoting ? sites.note(result, call.operation, isNeeded(call, channel.rank)) : result
-    } catch (thrown) {
-      const error = nameTransferred(thrown, call.operation, rest)
+    } catch (error) {
       // A stack has ten calls. Those of an algorithm and the codec would hide the line of the program.
       if (error instanceof Error && describeCallSite(error) === undefined) Error.captureStackTrace(error)
       throw error
@@ -215,7 +214,13 @@ export class CollectiveCalls {
 
 /** Not a closure, which would cost each call its context. */
 function performNamed<T>(channel: CollectiveChannel, by: Verbs, rest: readonly unknown[]): Promise<T> {
-  return (by[channel.operation as keyof Verbs] as Verb<T>)(channel, ...rest)
+  try {
+    return (by[channel.operation as keyof Verbs] as Verb<T>)(channel, ...rest)
+  } catch (error) {
+    // If an algorithm cannot copy a transferred array, Node's error names neither the call nor the array.
+    const array = error instanceof TypeError && rest.flat().find(isTransferred)
+    throw array ? transferRefusal(channel.operation, array) : error
+  }
 }
 
 /** Rejects as `refuted` does, but not while the algorithm of the call may still use the caller's arrays. */
@@ -226,12 +231,6 @@ async function rejectAfter(result: Promise<unknown>, refuted: Promise<never>): P
 
 function transferRefusal(operation: string, array: unknown): TypeError {
   return new TypeError(`${operation} got ${show(array)} ${TRANSFERRED}`)
-}
-
-/** If an algorithm cannot copy a transferred array, Node's error names neither the call nor the array. */
-function nameTransferred(error: unknown, operation: string, values: readonly unknown[]): unknown {
-  const array = error instanceof TypeError && values.flat().find(isTransferred)
-  return array ? transferRefusal(operation, array) : error
 }
 
 /** The forms with `Into` get the packed elements of a part instead. */
