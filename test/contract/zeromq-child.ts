@@ -1,25 +1,28 @@
 /**
- * A rank in a process of its own, for zeromq.test.ts: `zeromq-child.js WAY DIRECTORY`. It is rank 1; rank 0 listens at
- * DIRECTORY/0. Whether the process ends by itself is what is tested, so it never calls exit.
+ * A rank in a process of its own, for zeromq.test.ts: `zeromq-child.js WAY DIRECTORY [ADDRESS]`. It is rank 1; rank 0 listens at
+ * ADDRESS, or at DIRECTORY/0. Whether the process ends by itself is what is tested, so it never calls exit.
  */
+import { setTimeout as sleep } from 'node:timers/promises'
 import { Header, Kind } from '../../src/wire/header.ts'
 import { ZeromqTransport } from '../../src/transport/zeromq/zeromq.ts'
 import { JOB } from '../support/networks.ts'
 
-const [, , way, directory = ''] = process.argv
+const [, , way, directory = '', address = `ipc://${directory}/0`] = process.argv
 let heard = 0
+let isLost = false
 const transport: ZeromqTransport = new ZeromqTransport({
   rank: 1,
   size: 2,
   job: JOB,
   bind: `ipc://${directory}/1`,
-  locate: async () => `ipc://${directory}/0`,
+  locate: async () => address,
   receiver: {
     packet() {
       heard++
       transport.listen(false)
     },
     lost() {
+      isLost = true
       transport.listen(false)
     },
   },
@@ -50,6 +53,10 @@ switch (way) {
     await new Promise(setImmediate)
     await transport.close()
     break
+  case 'send until the peer is lost':
+    for (; !isLost; await sleep(1)) send(8)
+    await transport.close()
+    break
   case 'end while the peer is stopped':
     for (let i = 0; i < 50; i++) send(1 << 20)
     break
@@ -58,7 +65,7 @@ switch (way) {
     const windows: number[] = []
     for (let i = 0; i < 11; i++) {
       const before = process.cpuUsage()
-      await new Promise((resolve) => setTimeout(resolve, 100))
+      await sleep(100)
       const { user, system } = process.cpuUsage(before)
       windows.push((user + system) / 1000)
     }

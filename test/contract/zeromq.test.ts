@@ -94,8 +94,16 @@ describe('ZeromqTransport in a process of its own', () => {
   afterEach(() => transport.close())
 
   /** Runs the child until it ends. Waiting for what has not left would be told on stderr by zeromq.js. */
-  async function run(way: string): Promise<{ code: number | null; signal: string | null; out: string; err: string }> {
-    const child = spawn(process.execPath, [fileURLToPath(new URL('zeromq-child.js', import.meta.url)), way, place])
+  async function run(
+    way: string,
+    ...address: string[]
+  ): Promise<{ code: number | null; signal: string | null; out: string; err: string }> {
+    const child = spawn(process.execPath, [
+      fileURLToPath(new URL('zeromq-child.js', import.meta.url)),
+      way,
+      place,
+      ...address,
+    ])
     const ended = once(child, 'exit')
     const [out, err] = await Promise.all([text(child.stdout), text(child.stderr)])
     const [code, signal] = (await ended) as [number | null, string | null]
@@ -131,6 +139,18 @@ describe('ZeromqTransport in a process of its own', () => {
     await transport.close()
     const { code, out } = await run('end while the peer is stopped')
     expect([code, out]).to.deep.equal([0, ''])
+  })
+
+  it('ends without a warning when the port of an ended peer has refused its packets', async () => {
+    // A connection keeps the port from other tests, but nobody listens there.
+    const server = createServer().listen(0, '127.0.0.1')
+    await once(server, 'listening')
+    const holder = connect((server.address() as AddressInfo).port, '127.0.0.1')
+    await once(holder, 'connect')
+    const ended = await run('send until the peer is lost', `tcp://127.0.0.1:${holder.localPort}`)
+    holder.destroy()
+    server.close()
+    expect(ended).to.deep.equal({ code: 0, signal: null, out: '', err: '' })
   })
 
   it('ends at once, without a warning, when it has closed although a peer never took the last packet', async () => {

@@ -35,8 +35,11 @@ function loadZeromq(): typeof Zeromq {
   }
 }
 
-/** For so many milliseconds at most, a closed socket and the end of the process wait for queued messages to leave. */
-const LINGER = 1000
+/**
+ * For so many milliseconds at most, a closed socket and the end of the process wait for queued messages to leave. From 500 on, zeromq.js
+ * would write a warning. A connection that was refused also waits that long, even if its socket is closed with a shorter time.
+ */
+const LINGER = 300
 /** Milliseconds after which a port drops a connection that has not ended its handshake. ZeroMQ also counts the time of a suspension. */
 const HANDSHAKE_TIMEOUT = 10_000
 /** A host is lost after so many seconds of silence, unless the user sets another time. */
@@ -347,7 +350,7 @@ export class Spoke {
     this.#dealer.send([...frames]).catch(() => undefined)
   }
 
-  /** Queued messages are still sent, for at most a second. */
+  /** Queued messages are still sent, for at most `LINGER`. */
   close(): void {
     this.#dealer.close()
   }

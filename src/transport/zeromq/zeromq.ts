@@ -259,7 +259,7 @@ class Reader {
 const SINGLES = 4
 /**
  * Milliseconds for which the last packets of a peer may still arrive after it has closed its end. They only confirm others, and
- * the peer may have left. From 500 on, zeromq.js would write a warning.
+ * the peer may have left.
  */
 const LAST_WORDS = 100
 
