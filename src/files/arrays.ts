@@ -78,8 +78,11 @@ async function writeBlock(
   own: Communicator,
 ): Promise<void> {
   const host = hostName()
-  const facts = async () => ({ ...describe(elementsOf(block), start), host, ...namesOf(path) })
+  // All ranks learn of a wrong block.
+  const checked = Promise.try(elementsOf, block)
+  const facts = async () => ({ ...describe(await checked, start), host, ...namesOf(path) })
   const all = await agree(own, facts())
+  const elements = await checked
   checkPaths(all)
   const layout = npy.layOut(all)
   const header = npy.formatHeader(npy.codeOf(layout.type), layout.whole)
@@ -94,7 +97,7 @@ async function writeBlock(
   const hosts = all.map((each) => each.host)
   const hasSeveralHosts = new Set(hosts).size > 1
   let samples: readonly Sample[]
-  const writing = writeStretch(file, header.length, elementsOf(block), layout, own, hasSeveralHosts)
+  const writing = writeStretch(file, header.length, elements, layout, own, hasSeveralHosts)
   try {
     samples = (await agree(own, writing)).flat()
     await fromRoot(own, async () => {
@@ -146,8 +149,19 @@ function elementsOf(block: TypedArray | Part): BlockElements {
   return block
 }
 
-function describe({ array, shape }: BlockElements, start: readonly number[] | undefined): npy.BlockFacts {
+/** The program may transfer or shorten its array during any wait. The lost elements would read as NaN or 0. */
+function checkMemory({ array, offset, shape, strides }: BlockElements): void {
   if (isTransferred(array)) throw new TypeError(`the block lies in ${show(array)} ${TRANSFERRED}`)
+  const last = strides.reduce((sum, stride, at) => sum + Math.max(0, stride * ((shape[at] as number) - 1)), offset)
+  if (last >= array.length && npy.elementCount(shape) > 0)
+    throw new RangeError(
+      `the block reaches to element ${last}, but its array was shortened to ${array.length} elements; next: resize it after writeArray has resolved`,
+    )
+}
+
+function describe(block: BlockElements, start: readonly number[] | undefined): npy.BlockFacts {
+  const { array, shape } = block
+  checkMemory(block)
   if (shape.length === 0) throw new RangeError('the block has the shape []; legal: at least one dimension')
   // An empty block may have any shape.
   if (start !== undefined) checkLengths('start', start, npy.elementCount(shape) === 0 ? start.length : shape.length)
@@ -300,7 +314,7 @@ const [ROUND, MOST_WINDOW] = [64 * 1024 * 1024, 4 * 1024 * 1024]
 async function writeStretch(
   target: PartFile,
   begin: number,
-  { array, offset, shape, strides }: BlockElements,
+  block: BlockElements,
   { type: Type, whole, places }: npy.Layout,
   own: Communicator,
   hasSeveralHosts: boolean,
@@ -319,7 +333,7 @@ async function writeStretch(
     const theirs = places[rank] as npy.Places
     return { places: theirs, from: theirs.before(first), to: theirs.before(end) }
   }
-  const memory = { array, places: new npy.Places(offset, shape, strides), base: 0 }
+  const memory = { array: block.array, places: new npy.Places(block.offset, block.shape, block.strides), base: 0 }
   const [come, go] = [new Type(length), new Type(length)]
   const ranks = Array.from(places.keys())
 
@@ -332,34 +346,49 @@ async function writeStretch(
       return void (failure ??= { error })
     }
   }
+  /** An empty message follows the elements. It ends the wait of the writer if they never come, because their array was lost. */
+  const send = async (writer: number, tag: number, from: number, to: number): Promise<void> => {
+    await attempt(() => {
+      checkMemory(block)
+      return own.send(npy.takeBlock(memory, from, to), writer, { tag })
+    })
+    await attempt(() => own.send(new Type(0), writer, { tag }))
+  }
+  /** What the next round waits for. */
+  let pending: Promise<unknown>[] = []
+  const receive = async (values: TypedArray, rank: number, tag: number): Promise<void> => {
+    const { count } = await own.receiveInto(values, rank, { tag })
+    if (count > 0) pending.push(attempt(() => own.receive(rank, { tag })))
+  }
   const file = await attempt(() => openPart(target, hasSeveralHosts ? SHORT_WAIT : 0))
   const samples = new Samples()
-  let sends: Promise<unknown>[] = []
   for (let round = 0; ranks.some((rank) => windowOf(rank, round).first < (starts[rank + 1] as number)); round++) {
     // A rank need not wait until the others have what it sends, but it is at most one round ahead.
-    const transfers = sends
-    sends = ranks.flatMap((writer) => {
+    const transfers = pending
+    pending = ranks.flatMap((writer) => {
       const { from, to } = pieceOf(own.rank, writer, round)
-      if (writer === own.rank || from === to) return []
-      const values = npy.takeBlock(memory, from, to)
-      return attempt(() => own.send(values, writer, { tag: round }))
+      return writer === own.rank || from === to ? [] : send(writer, round, from, to)
     })
     let filled = 0
     const pieces = ranks.flatMap((rank) => {
       const { from, to, ...piece } = pieceOf(rank, own.rank, round)
       const values = come.subarray(filled, (filled += to - from))
-      if (from < to && rank !== own.rank) transfers.push(attempt(() => own.receiveInto(values, rank, { tag: round })))
+      if (from < to && rank !== own.rank) transfers.push(attempt(() => receive(values, rank, round)))
       return from === to ? [] : { ...piece, from, to, held: rank === own.rank ? memory : npy.inLine(values, from) }
     })
     await Promise.all(transfers)
     const { first, end } = windowOf(own.rank, round)
     if (file === undefined || failure !== undefined || pieces.length === 0) continue
-    const values = npy.inOrder(pieces, first, go.subarray(0, end - first)).map(bytesOf)
-    if (hasSeveralHosts) samples.add(values, begin + first * bytes)
-    await attempt(() => writeAll(file, values, begin + first * bytes))
+    await attempt(() => {
+      checkMemory(block)
+      const values = npy.inOrder(pieces, first, go.subarray(0, end - first)).map(bytesOf)
+      if (hasSeveralHosts) samples.add(values, begin + first * bytes)
+      return writeAll(file, values, begin + first * bytes)
+    })
   }
-  await Promise.all(sends)
+  await Promise.all(pending)
   await file?.close()
+  checkMemory(block)
   if (failure !== undefined) throw failure.error
   return samples.ends
 }

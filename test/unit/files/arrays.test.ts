@@ -162,6 +162,50 @@ describe('arrays in files', () => {
       expect(readFileSync(path, 'utf8')).to.equal('old')
     })
 
+  /** Calls `during` when the first write of elements has begun. */
+  async function atFirstWrite<T>(during: () => void, work: () => Promise<T>): Promise<T> {
+    const file = await open(path)
+    await file.close()
+    const ofFiles = Object.getPrototypeOf(file) as { writev: (...values: unknown[]) => unknown }
+    const original = ofFiles.writev
+    ofFiles.writev = function (...values) {
+      ofFiles.writev = original
+      const writing = original.apply(this, values)
+      during()
+      return writing
+    }
+    return work().finally(() => (ofFiles.writev = original))
+  }
+
+  for (const [how, lose, text] of [
+    ['transferred', (buffer: ArrayBuffer) => buffer.transfer(), /block lies in a Float64Array whose memory/],
+    [
+      'shortened',
+      (buffer: ArrayBuffer) => buffer.resize(80),
+      /element \d+, but its array was shortened to 10 elements/,
+    ],
+  ] as const)
+    for (const [when, size, rows] of [
+      ['the only write', 1, 1],
+      ['the first of several writes', 1, 1200],
+      ['messages between the ranks', 3, 1200],
+    ] as const)
+      it(`keep the old file if their blocks are ${how} during ${when}`, async () => {
+        writeFileSync(path, 'old')
+        const bytes = 8000 * rows
+        const buffers = ranksOf(size).map(() => new ArrayBuffer(bytes, { maxByteLength: bytes }))
+        const blocks = buffers.map(
+          (buffer, rank) => [part(new Float64Array(buffer), { shape: [rows, 1000] }), [0, 1000 * rank]] as const,
+        )
+        const errors = await atFirstWrite(
+          () => buffers.forEach(lose),
+          () => write(blocks),
+        )
+        expect(errors).to.have.length(size)
+        for (const error of errors) expect(error.message).to.match(text)
+        expect([readFileSync(path, 'utf8'), existsSync(`${path}.part`)]).to.deep.equal(['old', false])
+      })
+
   it('reject on all ranks if each has a path of its own', async () => {
     const calls = ranksOf(2).map((rank) => writeArray(`${path}.${rank.rank}`, new Int8Array(1), {}, rank))
     for (const result of await Promise.allSettled(calls))
