@@ -12,7 +12,7 @@ import { agree, fromRoot } from '../together.ts'
 import { loadNative } from '../transport/native.ts'
 import { inHugePages } from '../wire/new-memory.ts'
 import { bytesOf, isTransferred, isTypedArray, TRANSFERRED, TYPED_ARRAYS } from '../wire/types.ts'
-import { checkCall, onAllRanks, withPath } from './calls.ts'
+import { checkCall, copyOfPath, onAllRanks, withPath } from './calls.ts'
 import * as npy from './npy.ts'
 import { retrying, SHORT_WAIT } from './stale.ts'
 
@@ -56,6 +56,7 @@ export async function writeArray(
   // A warning would come when the old array is lost.
   if (Reflect.get(options, 'append') === true || String(Reflect.get(options, 'flag')).startsWith('a'))
     throw new TypeError('writeArray cannot append, it replaces its file; legal: another path for each array')
+  path = copyOfPath(path)
   const [start, earlier] = [copyOf(options.start), writes.get(communicator)]
   let end: (value: Promise<void> | undefined) => void = () => {}
   writes.set(communicator, new Promise((resolve) => (end = resolve)))
@@ -413,6 +414,7 @@ export async function readArray<A extends TypedArray>(
   checkCall('readArray(path', options, ['start', 'shape', 'type'], communicator)
   // The program may change its options after the call.
   const [{ type }, place] = [options, { start: copyOf(options.start), shape: copyOf(options.shape) }]
+  path = copyOfPath(path)
   const name = path instanceof URL ? fileURLToPath(path) : path
   // To open a pipe could take for ever.
   if ((await stat(path).catch(() => undefined))?.isFIFO() === true)

@@ -28,6 +28,11 @@ export function checkCall(
   warnOfIgnored(call.replace(/\(.*/, '()'), options, { timeout: advice, signal: advice, ...missing })
 }
 
+/** The program may change its URL after the call. */
+export function copyOfPath(path: string | URL): string | URL {
+  return path instanceof URL ? new URL(path) : path
+}
+
 /** Calls `work` on all ranks, as `together` does. One rank alone needs no communication. @param name such as `lines` */
 export function onAllRanks<T>(
   name: string,

@@ -8,7 +8,7 @@ import { refreshDirectoryOf } from '../directories.ts'
 import { show } from '../errors.ts'
 import { hostName, world, type Communicator } from '../index.ts'
 import { agree, fromRoot } from '../together.ts'
-import { checkCall, onAllRanks, withPath } from './calls.ts'
+import { checkCall, copyOfPath, onAllRanks, withPath } from './calls.ts'
 import { retrying, SHORT_WAIT } from './stale.ts'
 
 export interface LinesOptions {
@@ -83,6 +83,7 @@ export function readTogether<P, E>(
   prepare: (file: TextFile, own: Communicator) => Promise<P>,
   read: (file: TextFile, prepared: readonly P[]) => AsyncGenerator<readonly E[], void>,
 ): AsyncIterableIterator<E> {
+  path = copyOfPath(path)
   const decoder = decoderOf(encoding)
   // Lines that are appended after the call do not belong to it.
   const look = communicator.rank === 0 ? lookAt(path) : undefined

@@ -12,6 +12,7 @@ import {
 import { open } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { pathToFileURL } from 'node:url'
 import { expect } from 'chai'
 import { readArray, writeArray } from '../../../src/files/index.ts'
 import { part, type Communicator, type Part, type TypedArray } from '../../../src/index.ts'
@@ -205,6 +206,17 @@ describe('arrays in files', () => {
         for (const error of errors) expect(error.message).to.match(text)
         expect([readFileSync(path, 'utf8'), existsSync(`${path}.part`)]).to.deep.equal(['old', false])
       })
+
+  it('are those that their URL has named at the call', async () => {
+    const url = pathToFileURL(path)
+    const writing = writeArray(url, Int8Array.of(1))
+    url.pathname += '.other'
+    await writing
+    url.href = pathToFileURL(path).href
+    const reading = readArray(url)
+    url.pathname += '.missing'
+    expect((await reading).array).to.deep.equal(Int8Array.of(1))
+  })
 
   it('reject on all ranks if each has a path of its own', async () => {
     const calls = ranksOf(2).map((rank) => writeArray(`${path}.${rank.rank}`, new Int8Array(1), {}, rank))

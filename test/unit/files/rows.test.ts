@@ -3,6 +3,7 @@ import { appendFile, open } from 'node:fs/promises'
 import { syncBuiltinESMExports } from 'node:module'
 import { constants, tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { pathToFileURL } from 'node:url'
 import { expect } from 'chai'
 import { lines, rows, type TableOptions } from '../../../src/files/index.ts'
 import type { Communicator } from '../../../src/index.ts'
@@ -76,6 +77,16 @@ describe('rows of a table', () => {
     const quoted = cells.map(([a, b = '', c]) => `${a},"${b.replaceAll('"', '""')}",${c}`)
     for (let length = 0; length <= cells.length; length += 3)
       expect(await valuesOf(`a,b,c\n${quoted.slice(0, length).join('\n')}`)).to.deep.equal(cells.slice(0, length))
+  })
+
+  it('come from the file that their URL has named at the call', async () => {
+    const { found } = await read('a\n1', (rank) => {
+      const url = pathToFileURL(path)
+      const all = rows(url, {}, rank)
+      url.pathname += '.missing'
+      return all
+    })
+    expect(found).to.deep.equal([{ a: '1' }])
   })
 
   it('may be longer than what is read at once', async () => {
