@@ -3,9 +3,10 @@ import { inspect } from 'node:util'
 import type { Elements } from '../protocol/control.ts'
 import { LARGE } from '../protocol/enclosure.ts'
 import { session } from '../bootstrap/world.ts'
+import { show } from '../errors.ts'
 import { MpiError, world, type Communicator, type TypedArray } from '../index.ts'
 import { loadNative, type Mutex, type Native } from '../transport/native.ts'
-import { bytesOf } from '../wire/types.ts'
+import { bytesOf, isTransferred, TRANSFERRED } from '../wire/types.ts'
 import { closeFile, createFile, sharedMemory } from '../transport/shared-memory/memory-file.ts'
 import { askerOf, giveTurn, isSharedBy, share } from './common-state.ts'
 import { createArrayChanges, writeElements, type ArrayChange } from './keeper.ts'
@@ -180,6 +181,7 @@ export async function remoteArray<A extends TypedArray>(
   }
   const checkValues = (values: unknown, start: number): A => {
     if (values instanceof type) {
+      if (values.length === 0 && isTransferred(values)) throw new TypeError(`values is ${show(values)} ${TRANSFERRED}`)
       checkPlace('start', start, values.length)
       return values
     }

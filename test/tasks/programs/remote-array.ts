@@ -71,6 +71,10 @@ deepEqual(await large.get(), BigInt64Array.of(BigInt.asIntN(64, BigInt(size) * 2
 
 await rejects(array.get(-1), /start is -1; legal/)
 await rejects(array.get(1, 1e9), /1000000000 elements from 1 on; legal: up to/)
+const transferred = new Float64Array(1)
+transferred.buffer.transfer()
+for (const call of ['put', 'add'] as const)
+  await rejects(array[call](transferred), /values is a Float64Array whose memory was transferred/)
 await rejects(array.put([1] as never), /values is \[ 1 \]; legal: a Float64Array/)
 await rejects(array.swap(array.length, 0, 1), RangeError)
 await rejects(array.swap(0, 0n as never, 1), /^TypeError: expected is 0n; legal: a number/)
