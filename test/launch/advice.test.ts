@@ -59,7 +59,7 @@ const MISTAKES: readonly (readonly [name: string, files: Readonly<Record<string,
   ['an Error without a stack', { 'a.mjs': "Error.stackTraceLimit = 0\nthrow new Error('{ x }')" }, /^the error names/],
   ['a promise that never settles', { 'a.mjs': 'await new Promise(() => {})' }, /a promise that nothing will settle$/],
   ['process.abort()', { 'a.mjs': 'process.abort()' }, /^native code has crashed/],
-  ['an endless array', { 'a.mjs': 'for (const all = []; ; ) all.push(1)' }, /^see .*mjs:1$/],
+  ['an array that cannot grow', { 'a.mjs': 'new Array(2 ** 32 - 1).push(1)' }, /^see .*mjs:1$/],
 ]
 
 describe('the next step @more', () => {
