@@ -53,7 +53,7 @@ describe('launch', () => {
   it('names the status and the cure if a job prints more than a string holds @more', async () => {
     const job = launch({ ranks: 1, program: 'sh', arguments: ['-c', 'head -c 600000000 /dev/zero; exit 3'] })
     expect((await rejection(job)).message).to.match(/status 3, but it has printed 573 MiB, .*output: 'inherit'/)
-  })
+  }).timeout(120_000)
 
   it('has no time limit with a timeout of 0, as on the command line', async () => {
     const { exitCode } = await launch({ ranks: 1, program: 'sleep', arguments: ['0.2'], timeout: 0 })

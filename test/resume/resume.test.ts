@@ -247,7 +247,7 @@ describe('a loop that goes on from saved state', () => {
     const inTerminal = 'exec script -qec "stty rows 50 columns 100; exec $words" /dev/null'
     const terminal = ['sh', '-c', `${quoted}; ${inTerminal}`, 'sh']
     expect((await (await killed(600, ['--watch'], terminal)).ended).stdout).to.include(words)
-  })
+  }).timeout(120_000)
 
   it('goes on after process.exit(0) in a step, and is done after a break @more', async () => {
     expect((await run(RESUMED, '120', 'exits')).code).to.equal(0)

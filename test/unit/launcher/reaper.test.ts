@@ -13,6 +13,8 @@ import { within } from '../../../src/wait-limits.ts'
 const RESTLESS = 'exec /bin/sh -c "$0" "$0"'
 /** Without care for that moment, one in 60 was left. */
 const ROUNDS = 300
+/** Milliseconds. The rounds take 20 times as long beside tests that start many processes. */
+const TIME_FOR_ROUNDS = 360_000
 /** Each shell starts the next one and ends. */
 const DAEMON = '( (sleep 20 &) & ) &'
 /** Processes that stay, and others that come and go. After SIGTERM, the shell collects them. */
@@ -37,7 +39,7 @@ describe('the end of a job', () => {
       expect(processStatusOf(child.pid ?? 0).isAlive, `round ${round}`).to.equal(false)
     }
     reaper.close()
-  }).timeout(120_000)
+  }).timeout(TIME_FOR_ROUNDS)
 
   it('ends a daemon that is just leaving its parents @more', async () => {
     const { directory, reaper } = createJobDirectory()
@@ -50,7 +52,7 @@ describe('the end of a job', () => {
       expect(output, `round ${round}`).to.equal('')
     }
     reaper.close()
-  }).timeout(120_000)
+  }).timeout(TIME_FOR_ROUNDS)
 
   it('does not look into the environment of a process that is older than the job @more', async () => {
     const path = join(tmpdir(), `zmpi-older-${process.pid}`)

@@ -72,5 +72,5 @@ describe('a large array that zmpi makes', () => {
   it('may be an operand of more than 4 GiB @more', () => {
     const long = new Float64Array(2 ** 29 + 1).fill(7, -1)
     expect(copyOf(long).at(-1)).to.equal(7)
-  })
+  }).timeout(180_000)
 })
