@@ -79,7 +79,7 @@ async function writeBlock(
   own: Communicator,
 ): Promise<void> {
   const host = hostName()
-  // All ranks learn of a wrong block.
+  // A wrong block must reject within `agree`, so that all ranks get the error.
   const checked = Promise.try(elementsOf, block)
   const facts = async () => ({ ...describe(await checked, start), host, ...namesOf(path) })
   const all = await agree(own, facts())
@@ -347,7 +347,7 @@ async function writeStretch(
       return void (failure ??= { error })
     }
   }
-  /** An empty message follows the elements. It ends the wait of the writer if they never come, because their array was lost. */
+  /** An empty message follows the elements. If their array was transferred, the writer may get only that message, and goes on. */
   const send = async (writer: number, tag: number, from: number, to: number): Promise<void> => {
     await attempt(() => {
       checkMemory(block)
@@ -355,7 +355,7 @@ async function writeStretch(
     })
     await attempt(() => own.send(new Type(0), writer, { tag }))
   }
-  /** What the next round waits for. */
+  /** The next round waits for these sends, and for the receives of empty messages. */
   let pending: Promise<unknown>[] = []
   const receive = async (values: TypedArray, rank: number, tag: number): Promise<void> => {
     const { count } = await own.receiveInto(values, rank, { tag })

@@ -13,7 +13,7 @@ import { within } from '../../../src/wait-limits.ts'
 const RESTLESS = 'exec /bin/sh -c "$0" "$0"'
 /** Without care for that moment, one in 60 was left. */
 const ROUNDS = 300
-/** Milliseconds. The rounds take 20 times as long beside tests that start many processes. */
+/** Milliseconds. The rounds have taken 5 s alone, and 102 s beside other tests. */
 const TIME_FOR_ROUNDS = 360_000
 /** Each shell starts the next one and ends. */
 const DAEMON = '( (sleep 20 &) & ) &'
