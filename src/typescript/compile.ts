@@ -135,7 +135,8 @@ function readKept(path: string): string | undefined {
 }
 
 function keep(directory: string, key: string, javascript: string): void {
-  const draft = join(directory, `${key}.${process.pid}`)
+  // Hosts and containers may share the directory, and their processes may have the same id.
+  const draft = join(directory, `${key}.${process.getBuiltinModule('node:crypto').randomUUID()}`)
   try {
     makeDirectory(directory, 0o700)
     if (readdirSync(directory).length > MOST_KEPT) rmSync(directory, { recursive: true })

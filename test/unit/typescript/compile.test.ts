@@ -1,5 +1,5 @@
 import { expect } from 'chai'
-import { mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
+import { mkdtempSync, readFileSync, readdirSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { SWC_VERSION, compileFile, knownFormat, needsCompiler } from '../../../src/typescript/compile.ts'
@@ -44,6 +44,17 @@ describe('a TypeScript file', () => {
     expect(compileFile(file, 'enum A { B = 7 }\nexport default A.B').source).to.equal(source)
     compileFile(file, 'enum A { B = 8 }')
     expect(readdirSync(cache)).to.have.length(2)
+  })
+
+  it('is kept without touching the draft of a process that has the same id in another container', () => {
+    const cache = join(directory, 'shared', 'zmpi', `typescript-${SWC_VERSION}`)
+    process.env['XDG_CACHE_HOME'] = join(directory, 'shared')
+    compileFile(file, 'enum A { B }')
+    const [kept = ''] = readdirSync(cache)
+    const draft = `${kept}.${process.pid}`
+    renameSync(join(cache, kept), join(cache, draft))
+    compileFile(file, 'enum A { B }')
+    expect(readdirSync(cache)).to.have.members([kept, draft])
   })
 
   it('is an ES module by its name, its package or its imports', () => {
