@@ -63,6 +63,8 @@ export class Dealer {
   #failed = 0
   /** Functions that may see the classes of errors that tasks throw. */
   readonly #tasks: readonly unknown[]
+  /** An overflow of the stack leaves a deal half done, so the pool stops. It does so after this promise, when the stack is empty again. */
+  readonly #overflow = Promise.withResolvers<RangeError>()
 
   /**
    * @param tasks the functions themselves, if this process has them
@@ -71,6 +73,13 @@ export class Dealer {
   constructor(tasks: readonly unknown[], alive?: NodeJS.Timeout) {
     this.#tasks = tasks
     this.demand = new Demand(() => this.#tell(), alive)
+    void this.#overflow.promise.then((cause) => {
+      const next = 'next: limit the depth of the recursion that calls its tasks, and start a new pool'
+      this.demand.refuse(
+        new RangeError(`the pool has stopped within a call: ${cause.message}; ${next}`, { cause }),
+        true,
+      )
+    })
   }
 
   get queue(): CallQueue | undefined {
@@ -178,23 +187,30 @@ export class Dealer {
     // The items of a map may come from a generator of the program, which may call tasks.
     if (this.#isDealing) return
     this.#isDealing = true
-    const takers = this.#takers
-    if (takers !== undefined) this.#fill(takers)
-    takers?.collect()
-    for (let state = this.#choose(); state !== undefined && this.#occupy(state);) state = this.#choose()
-    if (takers !== undefined) {
-      const hasMaps = this.#hasMaps
-      if (!hasMaps) this.#mapRound = takers.queue.round + 1
-      // Maps, and what another worker has left, need a worker that is ready.
-      if (takers.spread(!hasMaps && this.#again.size === 0, isOffered)) this.#dealSoon()
+    try {
+      const takers = this.#takers
+      if (takers !== undefined) this.#fill(takers)
+      takers?.collect()
+      for (let state = this.#choose(); state !== undefined && this.#occupy(state);) state = this.#choose()
+      if (takers !== undefined) {
+        const hasMaps = this.#hasMaps
+        if (!hasMaps) this.#mapRound = takers.queue.round + 1
+        // Maps, and what another worker has left, need a worker that is ready.
+        if (takers.spread(!hasMaps && this.#again.size === 0, isOffered)) this.#dealSoon()
+      }
+    } catch (error) {
+      if (error instanceof RangeError) return this.#overflow.resolve(error)
+      throw error
     }
     this.#isDealing = false
     if (!this.#willCheck) this.#checkSoon()
   }
 
   #checkSoon(): void {
-    for (const state of this.#workers.values()) this.#willCheck ||= state.hasOffer && !state.isLate
-    if (this.#willCheck) setTimeout(this.#check, CHECK_TIME).unref()
+    let isNeeded = false
+    for (const state of this.#workers.values()) isNeeded ||= state.hasOffer && !state.isLate
+    if (isNeeded) setTimeout(this.#check, CHECK_TIME).unref()
+    this.#willCheck = isNeeded
   }
 
   /** Finds the workers that are late. */

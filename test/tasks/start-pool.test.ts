@@ -70,6 +70,11 @@ describe('a pool that a program starts', function () {
     expect([await ended, await stdout], await stderr).to.deep.equal([0, 'done\n'])
   })
 
+  it('rejects its calls with the reason if the stack overflows within one of them @more', async () => {
+    const { ended, stdout, stderr } = start('', 'unchecked-overflow.js')
+    expect([await ended, await stdout], await stderr).to.deep.equal([0, 'done\n'])
+  })
+
   it('leaves little garbage, and lets a minor collection free the values of calls and maps @more', async () => {
     const { ended, stdout, stderr } = start('', 'young-garbage.js', { NODE_OPTIONS: '--expose-gc' })
     expect([await ended, await stdout], await stderr).to.deep.equal([0, 'done\n'])
