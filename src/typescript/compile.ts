@@ -11,7 +11,7 @@ import { dirname, join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { compileFunction } from 'node:vm'
 import { cacheDirectory, makeDirectory } from '../directories.ts'
-import { jsonOf } from '../globals.ts'
+import { jsonOf, ownRandom } from '../globals.ts'
 
 type ModuleFormat = 'module' | 'commonjs'
 
@@ -136,7 +136,7 @@ function readKept(path: string): string | undefined {
 
 function keep(directory: string, key: string, javascript: string): void {
   // Hosts and containers may share the directory, and their processes may have the same id.
-  const draft = join(directory, `${key}.${process.getBuiltinModule('node:crypto').randomUUID()}`)
+  const draft = join(directory, `${key}.${ownRandom()}`)
   try {
     makeDirectory(directory, 0o700)
     if (readdirSync(directory).length > MOST_KEPT) rmSync(directory, { recursive: true })
