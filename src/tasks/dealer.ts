@@ -63,7 +63,7 @@ export class Dealer {
   #failed = 0
   /** Functions that may see the classes of errors that tasks throw. */
   readonly #tasks: readonly unknown[]
-  /** An overflow of the stack leaves a deal half done, so the pool stops. It does so after this promise, when the stack is empty again. */
+  /** An overflow of the stack leaves a deal half done, so all calls must fail. That needs a free stack, which a reaction to this has. */
   readonly #overflow = Promise.withResolvers<RangeError>()
 
   /**
@@ -210,6 +210,7 @@ export class Dealer {
     let isNeeded = false
     for (const state of this.#workers.values()) isNeeded ||= state.hasOffer && !state.isLate
     if (isNeeded) setTimeout(this.#check, CHECK_TIME).unref()
+    // This comes last, because `setTimeout` may overflow the stack.
     this.#willCheck = isNeeded
   }
 

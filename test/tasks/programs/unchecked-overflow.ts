@@ -1,4 +1,4 @@
-// The stack overflows within a call for which the pool has not checked it. The pool says so, and no call waits for ever.
+// The stack overflows within a call for which the pool has not checked it. That call and all later ones reject with the reason.
 import assert from 'node:assert/strict'
 
 // zmpi keeps the clock that it finds when it loads. While this clock says 0, no check is due.
