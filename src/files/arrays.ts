@@ -12,7 +12,7 @@ import { agree, fromRoot } from '../together.ts'
 import { loadNative } from '../transport/native.ts'
 import { inHugePages } from '../wire/new-memory.ts'
 import { bytesOf, isTransferred, isTypedArray, TRANSFERRED, TYPED_ARRAYS } from '../wire/types.ts'
-import { checkCall, copyOfPath, onAllRanks, withPath } from './calls.ts'
+import { checkCall, onAllRanks, pathOfCall, withPath, type CallPath } from './calls.ts'
 import * as npy from './npy.ts'
 import { retrying, SHORT_WAIT } from './stale.ts'
 
@@ -56,24 +56,24 @@ export async function writeArray(
   // A warning would come when the old array is lost.
   if (Reflect.get(options, 'append') === true || String(Reflect.get(options, 'flag')).startsWith('a'))
     throw new TypeError('writeArray cannot append, it replaces its file; legal: another path for each array')
-  path = copyOfPath(path)
+  const target = pathOfCall(path)
   const [start, earlier] = [copyOf(options.start), writes.get(communicator)]
   let end: (value: Promise<void> | undefined) => void = () => {}
   writes.set(communicator, new Promise((resolve) => (end = resolve)))
   try {
     await onAllRanks('writeArray', communicator, async (own) => {
       await earlier
-      await writeBlock(path, block, start, own)
+      await writeBlock(target, block, start, own)
     })
   } catch (error) {
-    throw withPath(error, path)
+    throw withPath(error, target.given)
   } finally {
     end(earlier)
   }
 }
 
 async function writeBlock(
-  path: string | URL,
+  path: CallPath,
   block: TypedArray | Part,
   start: readonly number[] | undefined,
   own: Communicator,
@@ -88,13 +88,17 @@ async function writeBlock(
   const layout = npy.layOut(all)
   const header = npy.formatHeader(npy.codeOf(layout.type), layout.whole)
   const size = header.length + npy.elementCount(layout.whole) * layout.type.BYTES_PER_ELEMENT
-  let made: PartFile | undefined
-  const create = async (): Promise<PartFile> => (made = await createPart(namesOf(path).given, header, size))
-  const file = await fromRoot(own, create).catch(async (error: unknown) => {
+  // Each rank follows the links itself. A file server may have a link where other hosts have mounted its disk.
+  const real = await realpath(path.fixed).catch(() => textOf(path.fixed))
+  const names = { path: real, part: `${real}.part` }
+  let made: bigint | undefined
+  const create = async (): Promise<bigint> => (made = await createPart(names, header, size))
+  const inode = await fromRoot(own, create).catch(async (error: unknown) => {
     // Rank 0 could not tell the others, as after `finalize()`.
-    if (made !== undefined) await rm(made.part, { force: true })
+    if (made !== undefined) await rm(names.part, { force: true })
     throw error
   })
+  const file: PartFile = { ...names, size, inode }
   const hosts = all.map((each) => each.host)
   const hasSeveralHosts = new Set(hosts).size > 1
   let samples: readonly Sample[]
@@ -126,13 +130,17 @@ function copyOf(lengths: readonly number[] | undefined): readonly number[] | und
   return Array.isArray(lengths) ? lengths.slice() : lengths
 }
 
-function namesOf(path: string | URL): { readonly given: string; readonly absolute: string } {
-  const given = path instanceof URL ? fileURLToPath(path) : path
-  if (typeof given !== 'string') throw new TypeError(refusal('path', path, 'a text or a URL'))
-  return { given, absolute: resolvePath(given) }
+function textOf(path: string | URL): string {
+  return path instanceof URL ? fileURLToPath(path) : path
 }
 
-/** All blocks go to the path of rank 0, so the files of other paths would never exist. */
+function namesOf(path: CallPath): { readonly given: string; readonly absolute: string } {
+  const given = textOf(path.given)
+  if (typeof given !== 'string') throw new TypeError(refusal('path', given, 'a text or a URL'))
+  return { given, absolute: resolvePath(textOf(path.fixed)) }
+}
+
+/** All blocks go to one file, so the files of other paths would never exist. */
 function checkPaths(all: readonly ReturnType<typeof namesOf>[]): void {
   const other = all.findIndex(({ given, absolute }) => given !== all[0]?.given && absolute !== all[0]?.absolute)
   if (other !== -1)
@@ -176,20 +184,29 @@ function checkLengths(name: string, values: readonly number[], dimensions: numbe
 }
 
 /** A file that gets its name later. */
-type PartFile = Awaited<ReturnType<typeof createPart>>
+interface PartFile {
+  /** Its later name and its present one, as this host spells them. */
+  readonly path: string
+  readonly part: string
+  readonly size: number
+  readonly inode: bigint
+}
 
-async function createPart(given: string, header: Buffer, size: number) {
-  const target = await realpath(given).catch(() => given)
+/** Resolves with the inode of the new file. */
+async function createPart(
+  { path: target, part }: Pick<PartFile, 'path' | 'part'>,
+  header: Buffer,
+  size: number,
+): Promise<bigint> {
   const old = await stat(target).catch(() => undefined)
   if (old?.isFile() === false) throw new TypeError(`${target} is no regular file; legal: the path of a new or old file`)
-  const part = `${target}.part`
   // A rank of an earlier job may still have it open.
   await rm(part, { force: true })
   const file = await open(part, 'wx', old?.mode)
   try {
     await file.truncate(size)
     await file.write(header, 0, header.length, 0)
-    return { path: target, part, size, inode: (await file.stat({ bigint: true })).ino }
+    return (await file.stat({ bigint: true })).ino
   } catch (error) {
     // A bucket gets the file when it is closed, even if it was removed before.
     await file.close().catch(() => {})
@@ -414,15 +431,15 @@ export async function readArray<A extends TypedArray>(
   checkCall('readArray(path', options, ['start', 'shape', 'type'], communicator)
   // The program may change its options after the call.
   const [{ type }, place] = [options, { start: copyOf(options.start), shape: copyOf(options.shape) }]
-  path = copyOfPath(path)
-  const name = path instanceof URL ? fileURLToPath(path) : path
+  const { given, fixed } = pathOfCall(path)
+  const name = textOf(given)
   // To open a pipe could take for ever.
-  if ((await stat(path).catch(() => undefined))?.isFIFO() === true)
+  if ((await stat(fixed).catch(() => undefined))?.isFIFO() === true)
     throw new TypeError(`${name} is a pipe, in which ranks cannot find their blocks; legal: a file on a disk`)
-  const file = await open(path).catch(() => {
+  const file = await open(fixed).catch(() => {
     // Another host may just have made the file.
-    refreshDirectoryOf(path)
-    return open(path)
+    refreshDirectoryOf(fixed)
+    return open(fixed)
   })
   const fill = fillerOf(file, name)
   try {

@@ -1,8 +1,11 @@
 /** All functions of `zmpi/files` check their arguments, meet the other ranks, and name their file in errors. */
+import { existsSync, realpathSync } from 'node:fs'
+import { isAbsolute, resolve } from 'node:path'
 import { session } from '../bootstrap/world.ts'
-import { refusal, withErrorName } from '../errors.ts'
+import { readOr, refusal, withErrorName } from '../errors.ts'
 import { world, type Communicator } from '../index.ts'
 import { checkSpelling, isOptions, warnOfIgnored, type MissingOptions } from '../nearest.ts'
+import { isWindows } from '../protocol/windows.ts'
 import { together } from '../together.ts'
 
 /**
@@ -28,9 +31,26 @@ export function checkCall(
   warnOfIgnored(call.replace(/\(.*/, '()'), options, { timeout: advice, signal: advice, ...missing })
 }
 
-/** The program may change its URL after the call. */
-export function copyOfPath(path: string | URL): string | URL {
-  return path instanceof URL ? new URL(path) : path
+/** The path of a call. The program may change its URL or its working directory before the call opens the file. */
+export interface CallPath {
+  /** Messages name this one. */
+  readonly given: string | URL
+  /** This one leads to the file from any working directory. */
+  readonly fixed: string | URL
+}
+
+export function pathOfCall(path: string | URL): CallPath {
+  const given = path instanceof URL ? new URL(path) : path
+  return { given, fixed: typeof given === 'string' ? fromHere(given) : given }
+}
+
+function fromHere(path: string): string {
+  if (isWindows) return resolve(path)
+  if (isAbsolute(path)) return path
+  // After a directory was renamed, `process.cwd()` still has its old name.
+  const here = readOr('', () => realpathSync.native('.'))
+  // A process may lack the right to pass the directories above its own. And `join` would drop a link that `..` follows.
+  return existsSync(here) ? `${here}/${path}` : path
 }
 
 /** Calls `work` on all ranks, as `together` does. One rank alone needs no communication. @param name such as `lines` */

@@ -8,7 +8,7 @@ import { refreshDirectoryOf } from '../directories.ts'
 import { show } from '../errors.ts'
 import { hostName, world, type Communicator } from '../index.ts'
 import { agree, fromRoot } from '../together.ts'
-import { checkCall, copyOfPath, onAllRanks, withPath } from './calls.ts'
+import { checkCall, onAllRanks, pathOfCall, withPath, type CallPath } from './calls.ts'
 import { retrying, SHORT_WAIT } from './stale.ts'
 
 export interface LinesOptions {
@@ -77,22 +77,22 @@ export function copyText(text: string): string {
  */
 export function readTogether<P, E>(
   name: string,
-  path: string | URL,
+  given: string | URL,
   encoding: string | undefined,
   communicator: Communicator,
   prepare: (file: TextFile, own: Communicator) => Promise<P>,
   read: (file: TextFile, prepared: readonly P[]) => AsyncGenerator<readonly E[], void>,
 ): AsyncIterableIterator<E> {
-  path = copyOfPath(path)
+  const path = pathOfCall(given)
   const decoder = decoderOf(encoding)
   // Lines that are appended after the call do not belong to it.
-  const look = communicator.rank === 0 ? lookAt(path) : undefined
+  const look = communicator.rank === 0 ? lookAt(path.given) : undefined
   const prepared = onAllRanks(name, communicator, async (own) => {
     const bounds = await fromRoot(own, () => look as Promise<Bounds>)
     const step = async (): Promise<P> => {
       const file = await openAgain(path, bounds)
       try {
-        return await prepare(textFile(path, file, decoder, bounds), own)
+        return await prepare(textFile(path.given, file, decoder, bounds), own)
       } finally {
         await file.close()
       }
@@ -109,7 +109,7 @@ export function readTogether<P, E>(
     })
     const file = await openAgain(path, bounds)
     try {
-      yield* read(textFile(path, file, decoder, bounds), parts)
+      yield* read(textFile(path.given, file, decoder, bounds), parts)
     } finally {
       await file.close()
     }
@@ -189,13 +189,13 @@ function digestOf(file: number, size: number): number {
 }
 
 /** Another host than that of rank 0 may need a moment to see the same. */
-function openAgain(path: string | URL, first: Bounds): Promise<FileHandle> {
-  return retrying(path, hostName() === first.host ? 0 : SHORT_WAIT, () => openSame(path, first))
+function openAgain(path: CallPath, first: Bounds): Promise<FileHandle> {
+  return retrying(path.fixed, hostName() === first.host ? 0 : SHORT_WAIT, () => openSame(path, first))
 }
 
 /** Opens the file of rank 0, or a copy of it. In any other file, this rank would read a part and lose the rest. */
-async function openSame(path: string | URL, first: Bounds): Promise<FileHandle> {
-  const file = await open(path)
+async function openSame({ given: path, fixed }: CallPath, first: Bounds): Promise<FileHandle> {
+  const file = await open(fixed)
   try {
     const { size, ino } = fstatSync(file.fd)
     const mayGrow = String(path) === first.path || ino === first.inode

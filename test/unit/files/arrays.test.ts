@@ -2,16 +2,19 @@ import { execFileSync, spawnSync } from 'node:child_process'
 import {
   appendFileSync,
   existsSync,
+  mkdirSync,
   mkdtempSync,
   readFileSync,
+  renameSync,
   rmSync,
   statSync,
+  symlinkSync,
   truncateSync,
   writeFileSync,
 } from 'node:fs'
 import { open } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
-import { join } from 'node:path'
+import { join, resolve } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { expect } from 'chai'
 import { readArray, writeArray } from '../../../src/files/index.ts'
@@ -216,6 +219,48 @@ describe('arrays in files', () => {
     const reading = readArray(url)
     url.pathname += '.missing'
     expect((await reading).array).to.deep.equal(Int8Array.of(1))
+  })
+
+  /** Starts a call in each of two new directories, and leaves them at once. */
+  function inTwoDirectories<T>(name: string, call: (index: number) => Promise<T>): Promise<T[]> {
+    const first = process.cwd()
+    const calls = [0, 1].map((index) => {
+      mkdirSync(join(directory, name + index), { recursive: true })
+      process.chdir(join(directory, name + index))
+      return call(index)
+    })
+    process.chdir(directory)
+    return Promise.all(calls).finally(() => process.chdir(first))
+  }
+
+  it('are written to the directory of the call', async () => {
+    await inTwoDirectories('written', (index) => writeArray('own.npy', Int8Array.of(index)))
+    for (const index of [0, 1])
+      expect((await readArray(join(directory, `written${index}/own.npy`))).array).to.deep.equal(Int8Array.of(index))
+  })
+
+  it('are read from the directory of the call', async () => {
+    await inTwoDirectories('read', (index) => writeArray(resolve('own.npy'), Int8Array.of(index)))
+    const blocks = await inTwoDirectories('read', () => readArray('own.npy'))
+    expect(blocks.map(({ array }) => array[0])).to.deep.equal([0, 1])
+  })
+
+  it('go to a working directory that has got another name', async () => {
+    const [first, old, renamed] = [process.cwd(), join(directory, 'old'), join(directory, 'renamed')]
+    mkdirSync(old)
+    process.chdir(old)
+    // Node remembers this answer.
+    renameSync(process.cwd(), renamed)
+    await writeArray('own.npy', Int8Array.of(1)).finally(() => process.chdir(first))
+    expect(existsSync(join(renamed, 'own.npy'))).to.equal(true)
+  })
+
+  it('replace the file to which their path is a link', async () => {
+    const target = join(directory, 'target.npy')
+    writeFileSync(target, 'old')
+    symlinkSync('target.npy', path)
+    expect(await write([[Int8Array.of(1)], [Int8Array.of(2)]])).to.deep.equal([])
+    expect((await readArray(target)).array).to.deep.equal(Int8Array.of(1, 2))
   })
 
   it('reject on all ranks if each has a path of its own', async () => {

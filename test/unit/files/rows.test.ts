@@ -89,6 +89,17 @@ describe('rows of a table', () => {
     expect(found).to.deep.equal([{ a: '1' }])
   })
 
+  it('come from the directory of the call', async () => {
+    const first = process.cwd()
+    const { found } = await read('a\n1', (rank) => {
+      process.chdir(directory)
+      const all = rows('table.csv', {}, rank)
+      process.chdir(first)
+      return all
+    })
+    expect(found).to.deep.equal([{ a: '1' }])
+  })
+
   it('may be longer than what is read at once', async () => {
     const long = 'line\n"'.repeat(60_000)
     const quoted = `"${long.replaceAll('"', '""')}"`
