@@ -34,6 +34,8 @@ export function describeOwner(): string {
 
 export class StateLock {
   #timer: NodeJS.Timeout | undefined
+  /** That of the claim. The order to release it has the path of another host, which may differ. */
+  #directory: string | undefined
   /** The run is over. A claim may still be under way. */
   #isClosed = false
   /** The job is over, too. */
@@ -44,8 +46,8 @@ export class StateLock {
     if (message.type !== 'saving') return false
     const { order } = message
     if (order.kind === 'release') {
-      this.#release = order
-      releaseState(order)
+      this.#release = { ...order, directory: this.#directory ?? order.directory }
+      releaseState(this.#release)
     } else if (order.kind === 'claim') {
       const onReport = (report: SavingReport): void => tell({ type: 'saving', report })
       void this.claim(order, onReport).then((ready) => answer({ type: 'saving', order: ready }))
@@ -58,6 +60,7 @@ export class StateLock {
     claim: SavingOrder & { readonly kind: 'claim' },
     report: (report: SavingReport) => void,
   ): Promise<SavingOrder & { readonly kind: 'ready' }> {
+    this.#directory = claim.directory
     const problem = await take(claim, report, () => this.#isClosed)
     // The lock may have come into being after its release.
     if (this.#release !== undefined) releaseState(this.#release)

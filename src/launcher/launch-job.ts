@@ -242,6 +242,7 @@ async function prepareFleet(
 ): Promise<(events: AgentEvents) => Agent> {
   const { Fleet, LIBRARY } = await import('./remote/fleet.ts')
   const { createStarter } = await import('./remote/starters.ts')
+  const { symlinksOf } = await import('./remote/symlinks.ts')
   const { digestOf, forwardedEnvironment } = await import('../protocol/agents.ts')
   const forwarded = forwardedEnvironment(environment)
   const applications = applicationsOf({ options, plan }).map((application, index) => ({
@@ -254,11 +255,12 @@ async function prepareFleet(
   const { bindTo, gpusPerRank, ports, lease, insecure: isInsecure } = options
   const { interface: wanted } = plan.network
   if (wanted !== undefined && plan.placements.some(({ host }) => host.isLocal)) checkInterface(wanted)
-  const starter = createStarter(plan.launcher, plan.network.sshArguments, environment)
+  const symlinks = symlinksOf(environment)
+  const starter = createStarter(plan.launcher, plan.network.sshArguments, environment, symlinks)
   const startLimit = secondsOf('ZMPI_START_TIMEOUT', environment, START_LIMIT)
   const { job, size, transport, logLevel, joinsOutput, isServing, keepsSession, isBackground } = facts
   const common = { job, size, transport, logLevel, joinsOutput, isServing, keepsSession }
-  const script = { ...common, bindTo, gpusPerRank, interface: wanted, ports, applications, digests }
+  const script = { ...common, bindTo, gpusPerRank, interface: wanted, ports, applications, digests, symlinks }
   const mayBeStopped = isEmbedded || schedulerOf(environment) !== undefined
   return (events) =>
     new Fleet({ starter, startLimit, script, isInsecure, lease, isBackground, mayBeStopped, ...means }, events)

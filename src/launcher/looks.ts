@@ -127,7 +127,8 @@ export class Looks {
     const own = this.#ranks[rank] as RankSteps
     switch (report.kind) {
       case 'resume':
-        this.#directory = report.directory
+        // Other hosts may have another path to it. Under another launcher, only the host of rank 0 releases it.
+        if (rank === 0 || this.#directory === '') this.#directory = report.directory
         return post(rank, { kind: 'claim', directory: report.directory, owner: runs.owner, latest: runs.latest })
       case 'print':
         return say(report.text)

@@ -22,7 +22,7 @@ import type { Protection } from '../transport/zeromq/keys.ts'
 export type StreamName = 'stdout' | 'stderr'
 
 /** Both sides must have the same. */
-export const PROTOCOL = 11
+export const PROTOCOL = 12
 
 /** The one line that the agent of a host reads on its stdin, or from a file: where the launcher is, and the keys to connect. */
 export interface AgentStart {
@@ -56,6 +56,8 @@ export interface HostScript extends Pick<RankEnvironment, 'job' | 'size' | 'tran
   readonly applications: readonly ScriptApplication[]
   /** Files that should be the same on all hosts, and their digests. */
   readonly digests: Readonly<Record<string, string | undefined>>
+  /** A host tries these if it lacks a path of the applications or of the digests. */
+  readonly symlinks: readonly Symlink[]
   /** A number for the host of each rank of the job. */
   readonly hosts: readonly number[]
   readonly ranks: readonly ScriptRank[]
@@ -70,6 +72,12 @@ export interface ScriptApplication {
   readonly environment: Readonly<Record<string, string>>
   /** Absolute. A program that is given by a relative path is looked up here. */
   readonly workingDirectory: string
+}
+
+/** A symbolic link of the launcher's host, and the real path to which it leads. */
+export interface Symlink {
+  readonly path: string
+  readonly target: string
 }
 
 export interface ScriptRank {

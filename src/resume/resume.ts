@@ -4,9 +4,9 @@
  * launcher/looks.ts decides when. In a process without zmpirun, it runs here.
  */
 import { createHash, randomBytes } from 'node:crypto'
-import { readFileSync } from 'node:fs'
+import { existsSync, readFileSync } from 'node:fs'
 import { constants } from 'node:os'
-import { basename, resolve as resolvePath } from 'node:path'
+import { basename, dirname, join, resolve as resolvePath } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { crc32 } from 'node:zlib'
 import { queueIndexOf, warningOfScratch } from '../bootstrap/condor.ts'
@@ -41,7 +41,9 @@ export interface Resumed<S> {
 }
 
 interface CheckedOptions {
-  readonly directory: string | undefined
+  /** The option `directory` as the program has written it, and from the root. */
+  readonly given: string | undefined
+  readonly named: string | undefined
   readonly every: number
   readonly rows: Rows | undefined
 }
@@ -92,7 +94,30 @@ function checkOptions(options: Omit<ResumeOptions<object>, 'rows'> & { rows?: Ro
   for (const [name, width] of Object.entries(rows ?? {}))
     if (width !== undefined && !(Number.isSafeInteger(width) && width > 0))
       throw refuse(`rows.${name}`, width, 'the elements of a row, from 1 on')
-  return { directory: directory && resolvePath(directory), every, rows: rows && { ...rows } }
+  return { given: directory, named: directory && resolvePath(directory), every, rows: rows && { ...rows } }
+}
+
+/** Where a rank would keep the state by itself. `byDefault` lies in its working directory. */
+type Directories = Pick<CheckedOptions, 'given' | 'named'> & { readonly byDefault: string }
+
+/**
+ * Returns the directory of rank 0. But hosts may know the same working directory by different paths, if one of them reaches it by a link.
+ * So a host that lacks the working directory of rank 0 starts from its own.
+ * @param hosts a number for the host of each rank
+ */
+function chooseDirectory(all: readonly Directories[], hosts: readonly number[]): string {
+  const first = all[0] as Directories
+  const isAlike = ({ given, named }: Directories, rank: number): boolean =>
+    named === first.named || (given === first.given && hosts[rank] !== hosts[0])
+  const other = all.findIndex((each, rank) => !isAlike(each, rank))
+  if (other !== -1)
+    throw new HopelessError(
+      `rank 0 has the directory ${first.named ?? 'by default'}, and rank ${other} ${all[other]?.named}: give all ranks the same`,
+    )
+  const leader = all[hosts.indexOf(hosts[world.rank] ?? 0)] as Directories
+  const [there, here] = [dirname(first.byDefault), dirname(leader.byDefault)]
+  if (here === there || existsSync(there)) return first.named ?? first.byDefault
+  return leader.named ?? join(here, basename(first.byDefault))
 }
 
 /** The name of the program with its arguments. Two sets of arguments never give the same name, nor do two jobs of an array. */
@@ -186,24 +211,20 @@ class ResumedLoop {
   }
 
   async #find(ranks: Communicator): Promise<object | undefined> {
-    const { directory: named, rows } = this.#options
+    const { given, named, rows } = this.#options
     const [, path = 'node', ...words] = process.argv
     const index = arrayIndexOf(process.env) ?? queueIndexOf(process.env)
-    const own = resolvePath(stateName(path, words, index))
+    const byDefault = resolvePath(stateName(path, words, index))
     const program = [basename(path), crc32(programText(path))] as const
     const command: Command = { program, arguments: words }
-    const all = await fromAllRanks(ranks, () => ({ named, own, index, command, run: randomBytes(4).toString('hex') }))
-    const other = all.findIndex((rank) => rank.named !== all[0]?.named)
-    if (other !== -1)
-      throw new HopelessError(
-        `rank 0 has the directory ${all[0]?.named ?? 'by default'}, and rank ${other} ${all[other]?.named}: give all ranks the same`,
-      )
+    const own = { given, named, byDefault, index, command }
+    const all = await fromAllRanks(ranks, () => ({ ...own, run: randomBytes(4).toString('hex') }))
+    const hosts = session.hosts ?? all.map(() => 0)
+    const directory = chooseDirectory(all, hosts)
     // The pods of an Indexed Job may be the ranks of one job, each with another index.
-    const { run, own: byDefault, index: arrayIndex } = all[0] as (typeof all)[0]
-    const directory = named ?? byDefault
+    const { run, index: arrayIndex } = all[0] as (typeof all)[0]
     const warning = world.rank === 0 ? warningOfScratch(process.env, directory) : undefined
     if (warning !== undefined) this.#report({ kind: 'print', text: `warning: ${warning}` })
-    const hosts = session.hosts ?? all.map(() => 0)
     const isLeader = hosts.indexOf(hosts[world.rank] ?? 0) === world.rank
     const parts = rows !== undefined && Object.keys(rows).length === 0 ? 1 : world.size
     const options = { ...command, arrayIndex, run, rank: world.rank, parts, directory, rows, isLeader }

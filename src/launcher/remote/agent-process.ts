@@ -21,6 +21,7 @@ import { hasTaskset, isNode, rankStarter, resolveProgram } from '../program.ts'
 import { createJobDirectory, type Reaper } from '../reaper.ts'
 import { addressOn, anyPort, hostOf, localAddressTowards } from './addresses.ts'
 import { LauncherConnection, SplitStreams } from './connection.ts'
+import { applicationsHere, pathHere } from './symlinks.ts'
 import type { RankMessage } from '../../protocol/control.ts'
 import { PROTOCOL, digestOf, hostEnvironment, sealSecret } from '../../protocol/agents.ts'
 import type { AgentStart, HostScript, Order, StreamName } from '../../protocol/agents.ts'
@@ -116,10 +117,10 @@ async function serve(): Promise<void> {
 
 async function prepare(launcher: LauncherConnection, script: HostScript, launcherHost: string): Promise<void> {
   try {
-    const { keys, interface: wanted, digests } = script
+    const { keys, interface: wanted, digests, symlinks } = script
     const address = keys && (wanted === undefined ? await localAddressTowards(launcherHost) : addressOn(wanted))
     ranks = new HostRanks(launcher, script, address)
-    const different = Object.keys(digests).filter((path) => digestOf(path) !== digests[path])
+    const different = Object.keys(digests).filter((path) => digestOf(pathHere(path, symlinks)) !== digests[path])
     launcher.send({ type: 'ready', directory: ranks.directory, different })
   } catch (error) {
     launcher.send({ type: 'refused', reason: error instanceof Error ? error.message : String(error) })
@@ -146,7 +147,8 @@ class HostRanks {
   constructor(launcher: LauncherConnection, script: HostScript, address: string | undefined) {
     this.#launcher = launcher
     this.#streams = new SplitStreams((message, bytes) => launcher.send(message, bytes))
-    const { job, size, transport, keys, lease, hosts, applications, ranks: own } = script
+    const { job, size, transport, keys, lease, hosts, ranks: own } = script
+    const applications = applicationsHere(script)
     const environment = hostEnvironment(process.env)
     const programs = applications.map((described) => resolveProgram(described, environment))
     const { cores, limits } = thisMachine()

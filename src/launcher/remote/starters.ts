@@ -7,6 +7,7 @@ import { closeSync, fstatSync, openSync, rmSync, writeFileSync } from 'node:fs'
 import type { Socket } from 'node:net'
 import { dirname, join, resolve as resolvePath } from 'node:path'
 import { readOr } from '../../errors.ts'
+import type { Symlink } from '../../protocol/agents.ts'
 import type { HostFailure, ProcessEnd } from '../agent.ts'
 import { schedulerOf } from '../hosts.ts'
 import { splitWords } from '../options.ts'
@@ -18,6 +19,7 @@ import { describeEnd } from '../report.ts'
 import { quoteForShell } from '../../text.ts'
 import { within } from '../../wait-limits.ts'
 import { AGENT_SCRIPT, outputOf, spawnStarter } from '../spawn.ts'
+import { otherSpellings } from './symlinks.ts'
 
 export interface Starter {
   /** One command starts the agents of all hosts. */
@@ -55,8 +57,13 @@ const WITHOUT_SSH: Readonly<Record<string, string>> = {
 }
 
 /** @throws {UsageError} */
-export function createStarter(launcher: Plan['launcher'], sshArguments = '', environment: NodeJS.ProcessEnv): Starter {
-  const program = { node: process.execPath, script: AGENT_SCRIPT }
+export function createStarter(
+  launcher: Plan['launcher'],
+  sshArguments = '',
+  environment: NodeJS.ProcessEnv,
+  symlinks: readonly Symlink[],
+): Starter {
+  const program = { node: process.execPath, script: AGENT_SCRIPT, symlinks }
   switch (launcher) {
     case 'local':
       // Every agent runs on this machine, whatever its host is called.
@@ -230,19 +237,30 @@ export function explainEnd(lines: readonly string[], { code, signal }: ProcessEn
   return [{ hosts, reason, words: lines.slice(-LAST) }]
 }
 
-/** The agent's script is at the same place on every host. Node is looked for in PATH where it is not. */
-type AgentProgram = Readonly<Record<'node' | 'script', string>>
+/** Every host has the agent's script at the same path, or behind one of the links. A host that lacks Node there looks in its PATH. */
+interface AgentProgram {
+  readonly node: string
+  readonly script: string
+  readonly symlinks?: readonly Symlink[]
+}
 
-/** A script for `/bin/sh`. Its errors begin as those of agents do, unlike what login scripts print. `host` is quoted. */
-function agentScript({ node, script }: AgentProgram, host: string, inputFile?: string): string {
-  const file = quoteForShell(script)
+/**
+ * A script for `/bin/sh`. Its errors begin as those of agents do, unlike what login scripts print. `host` is quoted. Its variables have a
+ * prefix, because the ranks would inherit a changed variable of the job.
+ */
+function agentScript({ node, script, symlinks = [] }: AgentProgram, host: string, inputFile?: string): string {
+  const spellings = (real: string): string[] => [real, ...otherSpellings(real, symlinks)].map(quoteForShell)
+  const scripts = spellings(script)
   const input = inputFile === undefined ? '' : ` ${quoteForShell(inputFile)}`
+  const fail = (text: string, status: number): string => `{ echo "zmpi on $zmpi_host: ${text}" >&2; exit ${status}; }`
+  const lack = `this host has no "${scripts.join('" and no "')}": install zmpi at the same place on every host`
   return [
-    `host=${host}`,
-    `node=${quoteForShell(node)}`,
-    `if [ ! -x "$node" ]; then node=$(command -v node) || { echo "zmpi on $host: node not found (PATH=$PATH)" >&2; exit 127; }; fi`,
-    `if [ ! -r ${file} ]; then echo "zmpi on $host: this host has no "${file}": install zmpi at the same place on every host" >&2; exit 126; fi`,
-    `exec "$node" ${file} "$host"${input}`,
+    `zmpi_host=${host}`,
+    `for zmpi_node in ${spellings(node).join(' ')}; do [ -x "$zmpi_node" ] && break; done`,
+    `[ -x "$zmpi_node" ] || zmpi_node=$(command -v node) || ${fail('node not found (PATH=$PATH)', 127)}`,
+    `for zmpi_agent in ${scripts.join(' ')}; do [ -r "$zmpi_agent" ] && break; done`,
+    `[ -r "$zmpi_agent" ] || ${fail(lack, 126)}`,
+    `exec "$zmpi_node" "$zmpi_agent" "$zmpi_host"${input}`,
   ].join('; ')
 }
 

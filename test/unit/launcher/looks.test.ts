@@ -130,6 +130,12 @@ describe('looks', () => {
     }
   })
 
+  it('release the directory by the path that rank 0 has for it', () => {
+    const { looks } = new Play(0, [1, 1])
+    looks.hear(1, { kind: 'resume', directory: '/mounted/state' })
+    expect(looks.release(false)?.directory).to.equal('/state')
+  })
+
   it('end all ranks with the code of the signal when the state is saved', () => {
     for (let seed = 0; seed < 100; seed++) {
       const play = new Play(seed, [1000, 1000], 7)

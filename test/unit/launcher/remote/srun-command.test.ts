@@ -50,6 +50,14 @@ describe('srunCommand', () => {
     expect(JSON.parse(said)).to.deep.equal([script, 'n1'])
   })
 
+  it('leaves the variables of the job as they are', () => {
+    const script = join(directory, 'variables.cjs')
+    writeFileSync(script, 'const { host, node, agent } = process.env; console.log(host, node, agent)')
+    const [file = '', ...words] = task(process.execPath, script)
+    const env = { SLURMD_NODENAME: 'n1', host: 'database', node: 'leaf', agent: 'greedy' }
+    expect(execFileSync(file, words, { encoding: 'utf8', env })).to.equal('database leaf greedy\n')
+  })
+
   it('says on which node something is missing', () => {
     for (const [node, script, message] of [
       ['/nowhere/node', '/agent.js', /^zmpi on n1: node not found \(PATH=\/none\)\n$/],

@@ -66,6 +66,17 @@ describe('the command that ssh runs', () => {
       'zmpi on h1: this host has no /opt/it is/agent.js: install zmpi at the same place on every host\n',
     )
   })
+
+  it('names each path at which it has looked for zmpi', () => {
+    const symlinks = [
+      { path: "/it's here", target: '/opt' },
+      { path: '/other', target: '/op' },
+    ]
+    const command = sshCommand('ssh', [], HOST, { ...PROGRAM, node: process.execPath, symlinks }).at(-1) ?? ''
+    expect(spawnSync('/bin/sh', ['-c', command], { encoding: 'utf8' }).stderr).to.include(
+      "this host has no /opt/zmpi/agent.js and no /it's here/zmpi/agent.js: install",
+    )
+  })
 })
 
 describe('splitWords', () => {
