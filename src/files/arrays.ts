@@ -1,11 +1,11 @@
 /** `writeArray` and `readArray`: one array in a `.npy` file of NumPy, of which every rank has a block. */
 import { constants } from 'node:fs'
 import { open, realpath, rename, rm, stat, statfs, type FileHandle } from 'node:fs/promises'
-import { resolve as resolvePath } from 'node:path'
+import { relative as relativePath, resolve as resolvePath } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { crc32 } from 'node:zlib'
 import { refreshDirectoryOf } from '../directories.ts'
-import { checkIntegers, isMpiError, refusal, show } from '../errors.ts'
+import { checkIntegers, isMpiError, readOr, refusal, show } from '../errors.ts'
 import { balancedBlock, hostName, world, type Communicator, type Part, type TypedArray } from '../index.ts'
 import type { TypedArrayConstructor } from '../tasks/shared.ts'
 import { agree, fromRoot } from '../together.ts'
@@ -81,7 +81,7 @@ async function writeBlock(
   const host = hostName()
   // A wrong block must reject within `agree`, so that all ranks get the error.
   const checked = Promise.try(elementsOf, block)
-  const facts = async () => ({ ...describe(await checked, start), host, ...namesOf(path) })
+  const facts = async () => ({ ...describe(await checked, start), ...namesOf(path, host) })
   const all = await agree(own, facts())
   const elements = await checked
   checkPaths(all)
@@ -134,18 +134,32 @@ function textOf(path: string | URL): string {
   return path instanceof URL ? fileURLToPath(path) : path
 }
 
-function namesOf(path: CallPath): { readonly given: string; readonly absolute: string } {
+/** The spellings of a rank's path. */
+interface PathNames {
+  readonly host: string
+  readonly given: string
+  readonly absolute: string
+  /** From the working directory. */
+  readonly relative: string
+}
+
+function namesOf(path: CallPath, host: string): PathNames {
   const given = textOf(path.given)
   if (typeof given !== 'string') throw new TypeError(refusal('path', given, 'a text or a URL'))
-  return { given, absolute: resolvePath(textOf(path.fixed)) }
+  const absolute = resolvePath(textOf(path.fixed))
+  return { host, given, absolute, relative: readOr(absolute, () => relativePath('.', absolute)) }
 }
 
 /** All blocks go to one file, so the files of other paths would never exist. */
-function checkPaths(all: readonly ReturnType<typeof namesOf>[]): void {
-  const other = all.findIndex(({ given, absolute }) => given !== all[0]?.given && absolute !== all[0]?.absolute)
+function checkPaths(all: readonly PathNames[]): void {
+  const first = all[0] as PathNames
+  // Another host may know the same working directory by another path.
+  const isAlike = ({ host, given, absolute, relative }: PathNames): boolean =>
+    given === first.given || absolute === first.absolute || (host !== first.host && relative === first.relative)
+  const other = all.findIndex((names) => !isAlike(names))
   if (other !== -1)
     throw new TypeError(
-      `rank 0 writes ${all[0]?.given}, and rank ${other} ${all[other]?.given}; legal: the same path on all ranks, or for a file of each rank: writeArray(path, block, {}, self)`,
+      `rank 0 writes ${first.given}, and rank ${other} ${all[other]?.given}; legal: the same path on all ranks, or for a file of each rank: writeArray(path, block, {}, self)`,
     )
 }
 

@@ -6,7 +6,7 @@
 import { createHash, randomBytes } from 'node:crypto'
 import { existsSync, readFileSync } from 'node:fs'
 import { constants } from 'node:os'
-import { basename, dirname, join, resolve as resolvePath } from 'node:path'
+import { basename, dirname, join, relative, resolve as resolvePath } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { crc32 } from 'node:zlib'
 import { queueIndexOf, warningOfScratch } from '../bootstrap/condor.ts'
@@ -41,9 +41,7 @@ export interface Resumed<S> {
 }
 
 interface CheckedOptions {
-  /** The option `directory` as the program has written it, and from the root. */
-  readonly given: string | undefined
-  readonly named: string | undefined
+  readonly directory: string | undefined
   readonly every: number
   readonly rows: Rows | undefined
 }
@@ -94,11 +92,15 @@ function checkOptions(options: Omit<ResumeOptions<object>, 'rows'> & { rows?: Ro
   for (const [name, width] of Object.entries(rows ?? {}))
     if (width !== undefined && !(Number.isSafeInteger(width) && width > 0))
       throw refuse(`rows.${name}`, width, 'the elements of a row, from 1 on')
-  return { given: directory, named: directory && resolvePath(directory), every, rows: rows && { ...rows } }
+  return { directory: directory && resolvePath(directory), every, rows: rows && { ...rows } }
 }
 
-/** Where a rank would keep the state by itself. `byDefault` lies in its working directory. */
-type Directories = Pick<CheckedOptions, 'given' | 'named'> & { readonly byDefault: string }
+/** Where a rank would keep the state by itself. */
+interface Directories {
+  readonly named: string | undefined
+  /** It lies in the working directory. */
+  readonly byDefault: string
+}
 
 /**
  * Returns the directory of rank 0. But hosts may know the same working directory by different paths, if one of them reaches it by a link.
@@ -107,8 +109,9 @@ type Directories = Pick<CheckedOptions, 'given' | 'named'> & { readonly byDefaul
  */
 function chooseDirectory(all: readonly Directories[], hosts: readonly number[]): string {
   const first = all[0] as Directories
-  const isAlike = ({ given, named }: Directories, rank: number): boolean =>
-    named === first.named || (given === first.given && hosts[rank] !== hosts[0])
+  const wayOf = ({ named, byDefault }: Directories): string | undefined => named && relative(dirname(byDefault), named)
+  const isAlike = (each: Directories, rank: number): boolean =>
+    each.named === first.named || (hosts[rank] !== hosts[0] && wayOf(each) === wayOf(first))
   const other = all.findIndex((each, rank) => !isAlike(each, rank))
   if (other !== -1)
     throw new HopelessError(
@@ -211,13 +214,13 @@ class ResumedLoop {
   }
 
   async #find(ranks: Communicator): Promise<object | undefined> {
-    const { given, named, rows } = this.#options
+    const { directory: named, rows } = this.#options
     const [, path = 'node', ...words] = process.argv
     const index = arrayIndexOf(process.env) ?? queueIndexOf(process.env)
     const byDefault = resolvePath(stateName(path, words, index))
     const program = [basename(path), crc32(programText(path))] as const
     const command: Command = { program, arguments: words }
-    const own = { given, named, byDefault, index, command }
+    const own = { named, byDefault, index, command }
     const all = await fromAllRanks(ranks, () => ({ ...own, run: randomBytes(4).toString('hex') }))
     const hosts = session.hosts ?? all.map(() => 0)
     const directory = chooseDirectory(all, hosts)

@@ -60,6 +60,12 @@ describeRig('a file server that has a link where the other hosts have mounted it
     expect([stderr, stdout]).to.deep.equal(['', `${place('home')}/work ${place('home')}/node\n`])
   })
 
+  it('knows the link from the path by which zmpirun was started', async () => {
+    const words = wordsOfJob('h1', 'where.mjs', WHERE).with(0, `${place('home')}/node_modules/zmpi/bin/zmpirun.js`)
+    const { stdout, stderr } = await run(words, place('export'))
+    expect([stderr, stdout]).to.deep.equal(['', `${place('home')}/work ${place('home')}/node\n`])
+  })
+
   it('still warns of a program that differs', async () => {
     const words = wordsOfJob('h2', 'versions.mjs', '// new')
     writeFileSync(disk('old.mjs'), '// old')
@@ -94,17 +100,20 @@ describeRig('a file server that has a link where the other hosts have mounted it
     expect([stderr, stdout]).to.deep.equal(['', 'first ?second\n'])
   })
 
-  it('lets all ranks replace an array', async () => {
-    const text = `import { world } from 'zmpi'
-      import { readArray, writeArray } from 'zmpi/files'
-      for (const first of [1, 3]) await writeArray('field.npy', Int8Array.of(first + world.rank))
-      console.log(...(await readArray('field.npy')).array)`
-    const { lines, stderr } = await run(wordsOfJob('localhost:1,h1', 'array.mjs', text))
-    expect([stderr, lines]).to.deep.equal(['', ['[0] 3', '[1] 4']])
-  })
+  for (const path of [`'field.npy'`, `new URL('beside.npy', import.meta.url)`])
+    it(`lets all ranks replace the array ${path}`, async () => {
+      const text = `import { world } from 'zmpi'
+        import { readArray, writeArray } from 'zmpi/files'
+        for (const first of [1, 3]) await writeArray(${path}, Int8Array.of(first + world.rank))
+        console.log(...(await readArray(${path})).array)`
+      const { lines, stderr } = await run(wordsOfJob('localhost:1,h1', 'array.mjs', text))
+      expect([stderr, lines]).to.deep.equal(['', ['[0] 3', '[1] 4']])
+    })
 
-  const loopIn = (directory?: string): string => `import { resume } from 'zmpi/resume'
-    const { state, steps } = await resume(() => ({ sum: 0 }), ${JSON.stringify({ every: 0, directory })})
+  /** @param directory as an expression */
+  const loopIn = (directory: string): string => `import { world } from 'zmpi'
+    import { resume } from 'zmpi/resume'
+    const { state, steps } = await resume(() => ({ sum: 0 }), { every: 0, directory: ${directory} })
     for await (const step of steps(3)) console.log((state.sum += step))`
 
   function expectDone(directory: string): void {
@@ -112,20 +121,26 @@ describeRig('a file server that has a link where the other hosts have mounted it
     expect(names).to.include('.done').and.not.include('lock')
   }
 
-  for (const [hosts, directory] of [
-    ['localhost:1,h1', undefined],
-    ['h2,localhost:1', 'named'],
+  for (const [hosts, directory, name] of [
+    ['localhost:1,h1', 'undefined', 'loop.mjs.state'],
+    ['h2,localhost:1', `'named'`, 'named'],
+    ['localhost:1,h2', `new URL('beside', import.meta.url)`, 'beside'],
   ] as const)
-    it(`has the whole state of a loop on ${hosts}, in the directory ${directory ?? 'by default'}`, async () => {
+    it(`has the whole state of a loop on ${hosts}, if its directory is ${directory}`, async () => {
       const { lines, stderr } = await run(wordsOfJob(hosts, 'loop.mjs', loopIn(directory)))
       expect([stderr, lines.length]).to.deep.equal(['', 6])
-      expectDone(disk('work', directory ?? 'loop.mjs.state'))
+      expectDone(disk('work', name))
     })
+
+  it('refuses a directory for the state of each rank', async () => {
+    const { stderr } = await run(wordsOfJob('localhost:1,h1', 'loop.mjs', loopIn(`'of' + world.rank`)))
+    expect(stderr).to.match(/rank 0 has the directory \S+of0, and rank 1 \S+of1: give all ranks the same/)
+  })
 
   it('releases the state on a host that keeps it on its own disk', async () => {
     for (const name of ['work/apart', 'of-h1']) mkdirSync(disk(name))
     await onHost('h1', `mount --bind '${disk('of-h1')}' '${place('home')}/work/apart'`)
-    const { stderr } = await run(wordsOfJob('localhost:1,h1', 'loop.mjs', loopIn('apart')))
+    const { stderr } = await run(wordsOfJob('localhost:1,h1', 'loop.mjs', loopIn(`'apart'`)))
     expect(stderr).to.match(/^zmpirun: warning: the hosts do not share .*\n$/)
     for (const name of ['work/apart', 'of-h1']) expectDone(disk(name))
   })

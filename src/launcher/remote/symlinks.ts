@@ -12,9 +12,9 @@ import { splitNodeOptions } from '../../node-options.ts'
 import type { HostScript, ScriptApplication, Symlink } from '../../protocol/agents.ts'
 import { quoteForNodeOptions } from '../../text.ts'
 
-/** The links in the paths of the shell's working directory and of the home directory. */
+/** The links in three paths: the shell's working directory, the home directory, and this program as it was started. */
 export function symlinksOf({ PWD = '', HOME = '' }: NodeJS.ProcessEnv): Symlink[] {
-  const steps = [PWD, HOME]
+  const steps = [PWD, HOME, process.argv[1] ?? '']
     .filter((way) => way.startsWith('/'))
     .flatMap((way) => way.split('/').map((_, index, names) => names.slice(0, index + 1).join('/')))
   const linksAt = (path: string): Symlink[] =>
