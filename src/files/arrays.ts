@@ -7,6 +7,7 @@ import { crc32 } from 'node:zlib'
 import { refreshDirectoryOf } from '../directories.ts'
 import { checkIntegers, isMpiError, readOr, refusal, show } from '../errors.ts'
 import { balancedBlock, hostName, world, type Communicator, type Part, type TypedArray } from '../index.ts'
+import { machineIdentity } from '../machine-identity.ts'
 import type { TypedArrayConstructor } from '../tasks/shared.ts'
 import { agree, fromRoot } from '../together.ts'
 import { loadNative } from '../transport/native.ts'
@@ -78,7 +79,7 @@ async function writeBlock(
   start: readonly number[] | undefined,
   own: Communicator,
 ): Promise<void> {
-  const host = hostName()
+  const host = machineIdentity()
   // A wrong block must reject within `agree`, so that all ranks get the error.
   const checked = Promise.try(elementsOf, block)
   const facts = async () => ({ ...describe(await checked, start), ...namesOf(path, host) })

@@ -6,7 +6,8 @@ import { getHeapStatistics } from 'node:v8'
 import { crc32 } from 'node:zlib'
 import { refreshDirectoryOf } from '../directories.ts'
 import { show } from '../errors.ts'
-import { hostName, world, type Communicator } from '../index.ts'
+import { world, type Communicator } from '../index.ts'
+import { machineIdentity } from '../machine-identity.ts'
 import { agree, fromRoot } from '../together.ts'
 import { checkCall, onAllRanks, pathOfCall, withPath, type CallPath } from './calls.ts'
 import { retrying, SHORT_WAIT } from './stale.ts'
@@ -137,7 +138,7 @@ interface Bounds {
   readonly begin: number
   readonly size: number
   readonly path: string
-  readonly host: string
+  readonly machine: string
   readonly inode: number
   /** See `digestOf`. */
   readonly digest: number
@@ -162,7 +163,7 @@ async function lookAt(path: string | URL): Promise<Bounds> {
       size,
       begin: start.startsWith('efbbbf') ? 3 : 0,
       path: String(path),
-      host: hostName(),
+      machine: machineIdentity(),
       inode,
       digest: digestOf(file, size),
     }
@@ -190,7 +191,7 @@ function digestOf(file: number, size: number): number {
 
 /** Another host than that of rank 0 may need a moment to see the same. */
 function openAgain(path: CallPath, first: Bounds): Promise<FileHandle> {
-  return retrying(path.fixed, hostName() === first.host ? 0 : SHORT_WAIT, () => openSame(path, first))
+  return retrying(path.fixed, machineIdentity() === first.machine ? 0 : SHORT_WAIT, () => openSame(path, first))
 }
 
 /** Opens the file of rank 0, or a copy of it. In any other file, this rank would read a part and lose the rest. */

@@ -4,8 +4,8 @@
  * The facts come from /proc, which only Linux has. Elsewhere all texts are empty.
  */
 import { readFileSync, readdirSync, readlinkSync } from 'node:fs'
-import { hostname } from 'node:os'
 import { readOr } from '../errors.ts'
+import { machineIdentity } from '../machine-identity.ts'
 
 /** The text of a file; empty if it cannot be read. */
 export function readText(path: string): string {
@@ -70,7 +70,7 @@ export function processStatusOf(pid: number | 'self'): ProcessStatus {
 /** The same for processes that see each other's processes, memory and network. So two containers on one machine are two hosts. */
 export function hostIdentity(): string {
   const namespaces = ['pid', 'net'].map((kind) => readOr('', () => readlinkSync(`/proc/self/ns/${kind}`)))
-  return [hostname(), readText('/proc/sys/kernel/random/boot_id').trim(), ...namespaces].join(' ')
+  return [machineIdentity(), ...namespaces].join(' ')
 }
 
 /** Sends a signal to a process, or to the group of a negative number. False if there is none. 0 only asks for that. */

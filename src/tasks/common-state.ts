@@ -3,10 +3,10 @@
  * wakes ranks that wait. Else the launcher keeps it (see Keeper).
  */
 import { channel } from 'node:diagnostics_channel'
-import { hostname } from 'node:os'
 import { session } from '../bootstrap/world.ts'
 import { nextTurn } from '../globals.ts'
 import { world, type Communicator } from '../index.ts'
+import { machineIdentity } from '../machine-identity.ts'
 import { shareInProcess } from '../package.ts'
 import { agree, fromRoot, together } from '../together.ts'
 import { loadNative, type Mutex, type Native } from '../transport/native.ts'
@@ -162,13 +162,13 @@ async function shareAmong(ranks: Communicator, parts: SharedParts): ReturnType<t
     ...(own.words && { words: own.words }),
   }
   const has = [file !== undefined, memory !== undefined, words !== undefined] as const
-  const facts = { rank: world.rank, number: made++, has, isNear: offered.offer?.host === hostname() }
+  const facts = { rank: world.rank, number: made++, has, machine: machineIdentity() }
   const all = await agree(ranks, Promise.resolve(facts)).catch((error: unknown) => {
     closeFile(file)
     throw error
   })
   const isEverywhere = (index: number): boolean => all.every((each) => each.has[index] === true)
-  const obstacle = all.every(({ isNear }) => isNear) ? 'access' : 'host'
+  const obstacle = all.every(({ machine }) => machine === facts.machine) ? 'access' : 'host'
   return {
     members: { name: `${all[0]?.rank},${all[0]?.number}`, ranks: all.map(({ rank }) => rank) },
     file: isEverywhere(0) ? file : closeFile(file),

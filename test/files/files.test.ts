@@ -117,7 +117,7 @@ describe('an array file', function () {
 
   it('is whole on all hosts, or stays the old one, whatever their file system does @more', async () => {
     const inTests = (name: string): string => fileURLToPath(new URL(`../../../test/${name}`, import.meta.url))
-    const preloads = ['tasks/programs/own-host.cjs', 'files/programs/skipping-clock.cjs']
+    const preloads = ['files/programs/own-boot.cjs', 'files/programs/skipping-clock.cjs']
     const options = preloads.map((name) => `--require ${JSON.stringify(inTests(name))}`).join(' ')
     const words = ['-n', '2', '--no-label', '-x', `NODE_OPTIONS=${options}`, inTests('files/programs/shared-disks.ts')]
     const { stdout, stderr, code } = await zmpirun(words, { timeout: 110_000 })

@@ -1,3 +1,4 @@
+import { join } from 'node:path'
 import { expect } from 'chai'
 import { describeRig, program } from './rig.ts'
 
@@ -38,5 +39,19 @@ describeRig('tasks on three hosts', (rig) => {
       rig.hosts.cut(3, false)
     }
     expect(job.stdout).to.equal('cut\nconnect\ncut\ndone\n')
+  })
+})
+
+describeRig('tasks on hosts that are clones of one image', (rig) => {
+  it('know that they are on several hosts, although these have one name', async () => {
+    for (const host of ['h1', 'h2']) {
+      const id = join(rig.hosts.directory, `boot-${host}`)
+      const command = `hostname twin && echo ${host} > '${id}' && mount --bind '${id}' /proc/sys/kernel/random/boot_id`
+      const change = rig.command(['ssh', ...rig.hosts.sshArguments.split(' '), host, command])
+      expect(await change.ended, change.stderr).to.equal(0)
+    }
+    const job = rig.run(['--no-label', '-H', 'h1:2,h2:2', program('tasks.mjs')])
+    expect(await job.ended, job.stderr).to.equal(0)
+    expect(job.stdout).to.equal('done\n')
   })
 })

@@ -82,14 +82,16 @@ function openByNode(native: Native): number {
 /** Returns undefined for a file of another host. */
 export function openFile({ host, path, content }: FileOffer): number | undefined {
   if (host !== hostname()) return undefined
+  let file: number | undefined
   try {
-    const file = fs.openSync(path, 'r+')
+    // On a host or in a container of the same name, the path may lead to any process. To open its pipe or device could disturb it.
+    if (!fs.statSync(path).isFile()) return undefined
+    file = fs.openSync(path, 'r+')
     const found = Buffer.alloc(content.length)
     fs.readSync(file, found, 0, found.length, 0)
     if (found.toString() === content) return file
-    fs.closeSync(file)
   } catch {}
-  return undefined
+  return closeFile(file)
 }
 
 export function closeFile(file: number | undefined): undefined {

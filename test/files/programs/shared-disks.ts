@@ -1,4 +1,4 @@
-// Two ranks play two hosts, with own-host.cjs and skipping-clock.cjs. Rank 1 plays the faults of file systems that hosts share.
+// Two ranks play two hosts, with own-boot.cjs and skipping-clock.cjs. Rank 1 plays the faults of file systems that hosts share.
 import { deepEqual, ok, rejects } from 'node:assert/strict'
 import fs, { copyFileSync, mkdtempSync, promises, readdirSync, rmSync, writeFileSync } from 'node:fs'
 import { syncBuiltinESMExports } from 'node:module'
@@ -125,7 +125,7 @@ await prepare({ isNfs: true, staleOpens: 3 })
 await writeArray(path, changed)
 await expectBlock(changed)
 await prepare({ isNfs: true, staleOpens: Infinity })
-await rejects(writeArray(path, changed), /host-of-1 does not see the new .* after 60 s/)
+await rejects(writeArray(path, changed), /\S+ does not see the new .* after 60 s/)
 
 // A host that has looked for a file before it was there remembers that.
 const text = join(directory, 'text')
