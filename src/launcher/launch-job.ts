@@ -26,7 +26,7 @@ import { secondsOf, type LaunchOptions } from './options.ts'
 import { Output, outputStyle, tolerantOutput, type OutputTargets } from './output.ts'
 import type { Plan } from './plan.ts'
 import { readText, processStatusOf } from './processes.ts'
-import { rankStarter } from './program.ts'
+import { isLookedUp, rankStarter } from './program.ts'
 import { Reaper, createJobDirectory, isJobDirectory } from './reaper.ts'
 import type { FleetOptions } from './remote/fleet.ts'
 import { addressOn } from './remote/addresses.ts'
@@ -248,6 +248,7 @@ async function prepareFleet(
   const applications = applicationsOf({ options, plan }).map((application, index) => ({
     ...application,
     program: plan.programs[index]?.path ?? application.program,
+    nameInPath: isLookedUp(application.program) ? application.program : undefined,
     environment: { ...forwarded, ...application.environment },
   }))
   const scripts = plan.programs.flatMap(({ kind, path }) => (kind === 'executable' ? [] : [path]))

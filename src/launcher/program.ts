@@ -48,6 +48,11 @@ function kindOf(program: string): ResolvedProgram['kind'] {
   return program.endsWith('ts') ? 'typescript' : 'javascript'
 }
 
+/** Whether a program is looked up in PATH. */
+export function isLookedUp(program: string): boolean {
+  return kindOf(program) === 'executable' && !hasDirectory(program)
+}
+
 const INTERPRETERS: Readonly<Record<string, string>> = {
   '.py': 'python3',
   '.sh': 'bash',
@@ -64,14 +69,16 @@ export function resolveProgram(
   environment: NodeJS.ProcessEnv,
   hint: string = '',
 ): ResolvedProgram {
-  const { program, workingDirectory } = application
+  const { program, nameInPath, workingDirectory } = application
   if (!inspect(workingDirectory)?.isDirectory()) throw new UsageError(`--wdir ${workingDirectory}: not a directory`)
   if (!allows(workingDirectory, constants.X_OK))
     throw new UsageError(`--wdir ${workingDirectory}: it cannot be entered`)
   const kind = kindOf(program)
-  if (kind === 'executable' && !hasDirectory(program)) return { kind, path: findInPath(application, environment, hint) }
+  if (isLookedUp(program)) return { kind, path: findInPath(application, environment, hint) }
   const paths = executableNames(program, environment).map((name) => resolve(workingDirectory, name))
-  const path = paths.find((candidate) => inspect(candidate) !== undefined)
+  const byName = (): string | undefined =>
+    nameInPath && readOr(undefined, () => findInPath({ ...application, program: nameInPath }, environment, hint))
+  const path = paths.find((candidate) => inspect(candidate) !== undefined) ?? byName()
   if (path === undefined) throw notFound(application, `there is no ${resolve(workingDirectory, program)}`, hint)
   const obstacle = whyNotRunnable(path, kind)
   if (obstacle !== undefined) throw new UsageError(`cannot run ${path}: ${obstacle}${hint}`, 126)

@@ -65,6 +65,8 @@ export interface HostScript extends Pick<RankEnvironment, 'job' | 'size' | 'tran
 
 export interface ScriptApplication {
   readonly program: string
+  /** The name by which the launcher has found the program in its PATH. A host that lacks `program` looks in its own PATH. */
+  readonly nameInPath?: string | undefined
   readonly arguments: readonly string[]
   /** For the command line of Node, because NODE_OPTIONS refuses them. */
   readonly nodeFlags?: readonly string[]

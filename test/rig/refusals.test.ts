@@ -64,6 +64,18 @@ describeRig('a host that cannot be used', (rig) => {
     expect(await rig.hosts.leftovers()).to.deep.equal([])
   })
 
+  it('is used if it has a command in another directory of its PATH, and named if it has none', async () => {
+    const { onlyHere } = rig.hosts
+    for (const name of ['hostname', 'rare']) copyFileSync(script(name, 'echo here'), join(onlyHere, name))
+    const environment = { PATH: `${onlyHere}:${process.env['PATH']}` }
+    const job = rig.run(['-H', 'localhost:1,h2', 'hostname'], environment)
+    expect(await job.ended, job.stderr).to.equal(0)
+    expect(job.lines).to.deep.equal(['[0] here', '[1] h2'])
+    const other = rig.run(['-H', 'h2', 'rare'], environment)
+    expect(await other.ended).to.equal(69)
+    expect(other.stderr).to.include(`host h2 could not be used: program ${onlyHere}/rare not found`)
+  })
+
   it('is used with a warning when its program is not the one that is here', async () => {
     const path = join(rig.hosts.onlyHere, 'versions.mjs')
     writeFileSync(path, 'console.log("new")')
