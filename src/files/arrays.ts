@@ -156,11 +156,11 @@ function checkPaths(all: readonly PathNames[]): void {
   const first = all[0] as PathNames
   // Another host may know the same working directory by another path.
   const isAlike = ({ host, given, absolute, relative }: PathNames): boolean =>
-    given === first.given || absolute === first.absolute || (host !== first.host && relative === first.relative)
+    absolute === first.absolute || (host !== first.host && (given === first.given || relative === first.relative))
   const other = all.findIndex((names) => !isAlike(names))
   if (other !== -1)
     throw new TypeError(
-      `rank 0 writes ${first.given}, and rank ${other} ${all[other]?.given}; legal: the same path on all ranks, or for a file of each rank: writeArray(path, block, {}, self)`,
+      `rank 0 writes ${first.absolute}, and rank ${other} ${all[other]?.absolute}; legal: the same path on all ranks, or for a file of each rank: writeArray(path, block, {}, self)`,
     )
 }
 

@@ -245,6 +245,15 @@ describe('arrays in files', () => {
     expect(blocks.map(({ array }) => array[0])).to.deep.equal([0, 1])
   })
 
+  it('reject on all ranks of a host if one path leads each to a file of its own', async () => {
+    const writeIn = (index: number) => writeArray('own.npy', Int8Array.of(1), {}, ranksOf(2)[index]).catch(String)
+    // A killed job has left a file of the right size, which rank 1 must not take for that of rank 0.
+    mkdirSync(join(directory, 'apart1'))
+    await writeArray(join(directory, 'apart1/own.npy.part'), new Int8Array(2))
+    for (const error of await inTwoDirectories('apart', writeIn))
+      expect(String(error)).to.match(/rank 0 writes .+apart0.own\.npy, and rank 1 .+apart1.own\.npy; legal: /)
+  })
+
   it('go to a working directory that has got another name', async () => {
     const [first, old, renamed] = [process.cwd(), join(directory, 'old'), join(directory, 'renamed')]
     mkdirSync(old)
