@@ -4,7 +4,7 @@ import fs, { copyFileSync, mkdtempSync, promises, readdirSync, rmSync, writeFile
 import { syncBuiltinESMExports } from 'node:module'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
-import { self, world } from 'zmpi'
+import { hostName, self, world } from 'zmpi'
 
 const directory = await world.broadcast(world.rank === 0 ? mkdtempSync(join(tmpdir(), 'disks-')) : undefined)
 const [path, old] = [join(directory, 'field.npy'), join(directory, 'old.npy')]
@@ -125,7 +125,7 @@ await prepare({ isNfs: true, staleOpens: 3 })
 await writeArray(path, changed)
 await expectBlock(changed)
 await prepare({ isNfs: true, staleOpens: Infinity })
-await rejects(writeArray(path, changed), /\S+ does not see the new .* after 60 s/)
+await rejects(writeArray(path, changed), new RegExp(`${hostName()} does not see the new .* after 60 s`))
 
 // A host that has looked for a file before it was there remembers that.
 const text = join(directory, 'text')
