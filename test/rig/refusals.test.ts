@@ -79,8 +79,7 @@ describeRig('a host that cannot be used', (rig) => {
   it('is used with a warning when its program is not the one that is here', async () => {
     const path = join(rig.hosts.onlyHere, 'versions.mjs')
     writeFileSync(path, 'console.log("new")')
-    const old = rig.command(['ssh', ...rig.hosts.sshArguments.split(' '), 'h2', `echo 'console.log("old")' > ${path}`])
-    expect(await old.ended, old.stderr).to.equal(0)
+    await rig.onHost('h2', `echo 'console.log("old")' > ${path}`)
     const job = rig.run(['-H', 'localhost:1,h2', '--wdir', '/', path])
     expect(await job.ended, job.stderr).to.equal(0)
     expect(job.lines).to.deep.equal(['[0] new', '[1] old'])
@@ -93,14 +92,10 @@ describeRig('a host that cannot be used', (rig) => {
     const library = fileURLToPath(new URL('../../lib/chunks/communication.js', import.meta.url))
     const other = join(rig.hosts.directory, 'communication.js')
     writeFileSync(other, `${readFileSync(library, 'utf8')}\n`)
-    const onHost = async (command: string) => {
-      const job = rig.command(['ssh', ...rig.hosts.sshArguments.split(' '), 'h2', command])
-      expect(await job.ended, job.stderr).to.equal(0)
-    }
-    await onHost(`mount --bind '${other}' '${library}'`)
+    await rig.onHost('h2', `mount --bind '${other}' '${library}'`)
     const job = rig.run(['-H', 'h1,h2', RING])
     expect(await job.ended, job.stderr).to.equal(0)
-    await onHost(`umount '${library}'`)
+    await rig.onHost('h2', `umount '${library}'`)
     expect(job.stderr).to.match(/^zmpirun: warning: zmpi \S+ is another build on h2: install the same commit there\n$/)
   })
 

@@ -2,6 +2,7 @@
 import { spawn, type ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
 import { fileURLToPath } from 'node:url'
+import { expect } from 'chai'
 import { Hosts, whyNoHosts } from './hosts.ts'
 import { Slurm, whyNoSlurm } from './slurm.ts'
 
@@ -72,6 +73,8 @@ export interface Rig {
   run(words: readonly string[], environment?: Readonly<Record<string, string>>): RigJob
   /** Runs any command on this machine. */
   command(words: readonly string[], environment?: Readonly<Record<string, string>>): RigJob
+  /** Runs a command of the shell on a host. Rejects if it fails. */
+  onHost(host: string, command: string): Promise<void>
 }
 
 /** Commands of `command` and `run` are those of this Slurm. */
@@ -123,6 +126,10 @@ function describeHosts(
         const job = new RigJob(rig.hosts, words, { ...slurm?.environment, ...environment })
         jobs.push(job)
         return job
+      },
+      async onHost(host, command) {
+        const job = rig.command(['ssh', ...rig.hosts.sshArguments.split(' '), host, command])
+        expect(await job.ended, job.stderr).to.equal(0)
       },
     }
     before(async () => {

@@ -15,18 +15,13 @@ describeRig('a file server that has a link where the other hosts have mounted it
   const disk = (...names: readonly string[]): string => join(rig.hosts.directory, 'disk', ...names)
   const mounting = (name: 'export' | 'home'): string[] => [disk(), place(name), ZMPI, process.execPath]
 
-  async function onHost(host: string, command: string): Promise<void> {
-    const job = rig.command(['ssh', ...rig.hosts.sshArguments.split(' '), host, command])
-    expect(await job.ended, job.stderr).to.equal(0)
-  }
-
   before(async () => {
     mkdirSync(disk('node_modules/zmpi'), { recursive: true })
     mkdirSync(disk('work'))
     writeFileSync(disk('node'), '')
     symlinkSync('export', place('home'))
     const words = mounting('home').map((path) => `'${path}'`)
-    for (const host of ['h1', 'h2']) await onHost(host, `set -- ${words.join(' ')}; ${MOUNT}`)
+    for (const host of ['h1', 'h2']) await rig.onHost(host, `set -- ${words.join(' ')}; ${MOUNT}`)
   })
 
   /** Runs Node in `home/work`, after a shell has gone there by the directory `way`. */
@@ -69,7 +64,7 @@ describeRig('a file server that has a link where the other hosts have mounted it
   it('still warns of a program that differs', async () => {
     const words = wordsOfJob('h2', 'versions.mjs', '// new')
     writeFileSync(disk('old.mjs'), '// old')
-    await onHost('h2', `mount --bind '${disk('old.mjs')}' '${place('home')}/work/versions.mjs'`)
+    await rig.onHost('h2', `mount --bind '${disk('old.mjs')}' '${place('home')}/work/versions.mjs'`)
     expect((await run(words)).stderr).to.match(/^zmpirun: warning: \S+versions.mjs is different on h2: .*\n$/)
   })
 
@@ -139,7 +134,7 @@ describeRig('a file server that has a link where the other hosts have mounted it
 
   it('releases the state on a host that keeps it on its own disk', async () => {
     for (const name of ['work/apart', 'of-h1']) mkdirSync(disk(name))
-    await onHost('h1', `mount --bind '${disk('of-h1')}' '${place('home')}/work/apart'`)
+    await rig.onHost('h1', `mount --bind '${disk('of-h1')}' '${place('home')}/work/apart'`)
     const { stderr } = await run(wordsOfJob('localhost:1,h1', 'loop.mjs', loopIn(`'apart'`)))
     expect(stderr).to.match(/^zmpirun: warning: the hosts do not share .*\n$/)
     for (const name of ['work/apart', 'of-h1']) expectDone(disk(name))

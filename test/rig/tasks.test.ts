@@ -47,8 +47,7 @@ describeRig('tasks on hosts that are clones of one image', (rig) => {
     for (const host of ['h1', 'h2']) {
       const id = join(rig.hosts.directory, `boot-${host}`)
       const command = `hostname twin && echo ${host} > '${id}' && mount --bind '${id}' /proc/sys/kernel/random/boot_id`
-      const change = rig.command(['ssh', ...rig.hosts.sshArguments.split(' '), host, command])
-      expect(await change.ended, change.stderr).to.equal(0)
+      await rig.onHost(host, command)
     }
     const job = rig.run(['--no-label', '-H', 'h1:2,h2:2', program('tasks.mjs')])
     expect(await job.ended, job.stderr).to.equal(0)
