@@ -18,7 +18,7 @@ import {
   type States,
 } from './diagnosis.ts'
 import type { Loss, RankRecord } from './ending.ts'
-import { describeEnd } from './report.ts'
+import { describeEnd, lossLines } from './report.ts'
 
 export interface ObserverOptions {
   readonly records: readonly RankRecord[]
@@ -87,7 +87,8 @@ export class Observer {
   }
 
   /**
-   * A row for each rank, and if all have waited for some time, what does not fit together. Takes up to `COMPUTING` ms.
+   * A row for each rank, and if all have waited for some time, what is on its way or does not fit together. Takes up to
+   * `COMPUTING` ms.
    * @param advises adds how to find the line of a rank that computes
    * @param isNetwork the network has failed, so the waits tell nothing about mistakes of the program
    */
@@ -97,7 +98,11 @@ export class Observer {
     const size = this.#live().length
     const states = await this.#surveys.ask(this.#talkative(), false, COMPUTING)
     const table = activityTable(this.#options.records.map((record) => activityOf(record, states.get(record.rank))))
-    if (states.size === size && haveWaited(states, STILL) && !isNetwork) return [...table, ...standstillLines(states)]
+    if (states.size === size && haveWaited(states, STILL) && !isNetwork) {
+      // A packet that is still on its way may end the waits, so they show no mistake then.
+      const missing = lossLines(missingPackets(states), 'packet').map((line) => `still on the way: ${line}`)
+      return [...table, ...(missing.length > 0 ? missing : standstillLines(states))]
+    }
     return advises ? [...table, ...stackLines(this.#options.records.filter(({ rank }) => !states.has(rank)))] : table
   }
 

@@ -314,7 +314,7 @@ function afterStart(code: string | undefined, command: string): string {
     : `try the command alone: ${command}`
 }
 
-function lossLines(losses: readonly Loss[], noun: string = 'message'): readonly string[] {
+export function lossLines(losses: readonly Loss[], noun: string = 'message'): readonly string[] {
   const lines = losses.map(({ source, destination, messages }) => {
     const count = messages < 0 ? `${counted(-messages, noun)} too many` : counted(messages, noun)
     return `${count} from rank ${source} to rank ${destination}`

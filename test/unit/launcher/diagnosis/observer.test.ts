@@ -139,6 +139,15 @@ describe('Observer', () => {
     expect(await observer.standstill(5)).to.equal(undefined)
   })
 
+  it('blames no program for waits that a packet on its way may end', async () => {
+    const stray = { source: 0, tag: 3, communicator: 'world', messages: 1 }
+    const tableWith = (packets: RankState['packets']) =>
+      observe(states(waits({ seconds: 5, packets }), waits({ seconds: 5, unreceived: [stray] }))).table()
+    expect((await tableWith([])).join('\n')).to.include('rank 1 has not received')
+    const [, ...lines] = await tableWith([[1, 2, 0]])
+    expect(lines.slice(1)).to.deep.equal(['still on the way: 2 packets from rank 0 to rank 1'])
+  })
+
   it('is silent once it is stopped', async () => {
     const observer = observe(still)
     for (const rank of [0, 1]) observer.heard(rank, { type: 'blocked' })
