@@ -231,7 +231,7 @@ function explain(
     case 'silence':
       return [
         `packets were lost: all ranks wait for messages, and for ${failure.seconds} s nothing has arrived where some are missing:`,
-        'see whether the network between these hosts, or a firewall, drops what one sends to the other',
+        'see whether the network between these hosts drops packets: a firewall may, and so does a switch with a smaller MTU than the hosts',
         lossLines(failure.losses, 'packet'),
       ]
     case 'miscounted':

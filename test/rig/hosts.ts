@@ -14,6 +14,7 @@ const BOUNDED = { encoding: 'utf8', stdio: 'pipe', timeout: 30_000 } as const
 const SSHD = '/usr/sbin/sshd'
 /** Kinds of routes that give the errors of firewalls. */
 const ROUTES = { EHOSTUNREACH: 'unreachable', EACCES: 'prohibit' }
+const [USUAL_MTU, JUMBO_MTU] = [1500, 9000]
 
 /** Why there can be no such hosts here; undefined: there can. */
 export function whyNoHosts(): string | undefined {
@@ -141,6 +142,18 @@ export class Hosts {
   /** Ends `lose`. */
   deliver(from: number, to: number): void {
     ip('-n', this.#namespace(from), 'neigh', 'del', this.address(to), 'dev', 'eth0')
+  }
+
+  /** Gives all hosts jumbo frames, which the switch loses on their way to one host. Returns the function that ends that. */
+  loseLongFrames(to: number): () => void {
+    const change = (mtu: number): void => {
+      for (const host of HOSTS) {
+        ip('-n', this.#namespace(host), 'link', 'set', 'eth0', 'mtu', String(mtu))
+        ip('link', 'set', this.#link(host), 'mtu', String(host === to ? USUAL_MTU : mtu))
+      }
+    }
+    change(JUMBO_MTU)
+    return () => change(USUAL_MTU)
   }
 
   /** Makes each connection from one host to another fail at once with this error. Returns the function that ends that. */

@@ -46,6 +46,16 @@ describeRig('hosts with several addresses', (rig) => {
     expect(await rig.hosts.leftovers()).to.deep.equal([])
   })
 
+  it('are named when a switch loses their long frames, although short ones still pass through their line', async () => {
+    const restore = rig.hosts.loseLongFrames(2)
+    const job = rig.run(['-H', 'h1,h2', '--lease', '1', '--timeout', '60', program('long-message.mjs')])
+    expect(await job.ended.finally(restore), job.stderr).to.equal(70)
+    expect(job.stderr)
+      .to.match(/^zmpirun: packets were lost.*\n {2}\d+ packets from rank 0 to rank 1\n/)
+      .and.include('MTU')
+      .and.not.include('likely cause')
+  })
+
   for (const transport of ['auto', 'zmq'])
     it(`are named, and the program is not blamed, when a firewall resets their connections (${transport})`, async () => {
       const job = rig.run(['-H', 'h1,h2,h3', '--transport', transport, program('half-barrier.mjs')])

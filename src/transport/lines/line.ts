@@ -26,6 +26,12 @@ const SINGLES = 4
 /** For so many milliseconds, a packet that must leave waits for room before it makes a detour. */
 const MOMENT = 0.05
 
+export interface Line {
+  readonly fd: number
+  readonly output: LineOutput
+  readonly input: LineInput
+}
+
 /** Things that the lines of a rank share. */
 export interface LineServices {
   readonly job: number
@@ -275,6 +281,8 @@ export class LineInput {
   mayHaveMore = false
   /** The other side has proved that it is the peer, and uses this line. */
   isInUse = false
+  /** The next packet waits for an earlier one, which comes through ZeroMQ. Meanwhile `fill` reads nothing. */
+  isAhead = false
   readonly #fd: number
   readonly #opener: Opener
   readonly #services: LineServices
@@ -320,7 +328,8 @@ export class LineInput {
       this.fault = this.#check(header)
       if (this.fault !== undefined) return false
       const ahead = (header.sequence - due) | 0
-      if (ahead > 0) return false
+      this.isAhead = ahead > 0
+      if (this.isAhead) return false
       body.bytes = this.#bytes
       body.offset = this.#at + HEADER_BYTES
       body.owned = false

@@ -17,7 +17,7 @@ import { DEFAULT_SPIN, Waiting, type Companion } from '../waiting.ts'
 import { ZEROMQ_LIMITS } from '../zeromq/keys.ts'
 import { keepalive } from '../zeromq/sockets.ts'
 import { Door, greet, readOffer, writeOffer, type Connected, type GreetingServices, type Offer } from './greetings.ts'
-import { LineInput, LineOutput, MOST_BODY, lineServices, type LineServices } from './line.ts'
+import { LineInput, LineOutput, MOST_BODY, lineServices, type Line, type LineServices } from './line.ts'
 import { PLAIN_CIPHERS, openSslCiphers } from './records.ts'
 import { Sockets, ipAddressOf, portsOf } from './sockets.ts'
 
@@ -91,12 +91,6 @@ export interface LineTransportOptions {
 /** Makes ZeroMQ's transport. */
 export type OpenCarrier = (receiver: Receiver) => Carrier
 
-interface Line {
-  readonly fd: number
-  readonly output: LineOutput
-  readonly input: LineInput
-}
-
 /** This rank and another one on a different host. */
 class Pair implements FastPath {
   readonly rank: number
@@ -162,6 +156,7 @@ export class Lines implements Transport {
   #offers = 0
   #polls = 0
   #isListening = false
+  #isAsleep = false
   #isClosed = false
   readonly #packet: Packet = {
     header: new Header(),
@@ -301,6 +296,7 @@ export class Lines implements Transport {
     if (isBroken) this.#fade(pair)
     if (isBlocked) this.#blocked.add(pair)
     else this.#blocked.delete(pair)
+    if (this.#isAsleep) this.#expect(pair)
   }
 
   #pair(peer: number): Pair {
@@ -403,6 +399,7 @@ export class Lines implements Transport {
     if (!pair.isGone) this.#passed(pair, header)
     this.#deliver(pair, header, body)
     while (this.#deliverNext(pair));
+    if (this.#isAsleep) this.#expect(pair)
   }
 
   /** The ZeroMQ connection of a peer has ended. */
@@ -534,19 +531,25 @@ export class Lines implements Transport {
     poll: () => this.#poll(),
     sleep: () => {
       this.#carrier.listen(true)
-      this.#expectRoom(true)
+      this.#setAsleep(true)
       this.#groupWatch?.start()
     },
     wake: () => {
       this.#groupWatch?.stop()
-      this.#expectRoom(false)
+      this.#setAsleep(false)
     },
   }
 
-  /** Whether room for what waits also wakes this rank. */
-  #expectRoom(isExpected: boolean): void {
-    for (const { line, rank } of this.#blocked)
-      if (line !== undefined) this.#greetings?.sockets.expectRoom(this.#group, line.fd, rank, isExpected)
+  #setAsleep(isAsleep: boolean): void {
+    this.#isAsleep = isAsleep
+    for (const pair of this.#reading) this.#expect(pair)
+  }
+
+  /** Room wakes this rank if something waits for it. Input does unless it cannot be read yet, because it would do so again and again. */
+  #expect({ line, rank }: Pair): void {
+    if (line === undefined) return
+    const [isAhead, isBlocked] = [this.#isAsleep && line.input.isAhead, this.#isAsleep && line.output.isBlocked]
+    this.#greetings?.sockets.expect(this.#group, line.fd, rank, !isAhead, isBlocked)
   }
 
   #stopReading(pair: Pair): void {

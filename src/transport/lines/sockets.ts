@@ -88,6 +88,8 @@ export class Sockets {
    * there.
    */
   #isPaced = false
+  /** For each socket of a group, the events that make it ready. */
+  readonly #expected = new Map<number, number>()
 
   /** Throws if the C library lacks a function. */
   constructor({ lookUp, errno, pin }: Pick<Native, 'lookUp' | 'errno' | 'pin'>, options: ReturnType<typeof keepalive>) {
@@ -223,12 +225,14 @@ export class Sockets {
     return this.#register(EPOLL_CTL_ADD, EPOLLIN, group, fd, number)
   }
 
-  /** Whether a socket of the group is also ready when it has room. */
-  expectRoom(group: number, fd: number, number: number, isExpected: boolean): void {
-    this.#register(EPOLL_CTL_MOD, isExpected ? EPOLLIN | EPOLLOUT : EPOLLIN, group, fd, number)
+  /** Says whether a socket of the group is ready when it has input, and when it has room. Only a change costs a system call. */
+  expect(group: number, fd: number, number: number, input: boolean, room: boolean): void {
+    const events = (input ? EPOLLIN : 0) | (room ? EPOLLOUT : 0)
+    if (events !== (this.#expected.get(fd) ?? events)) this.#register(EPOLL_CTL_MOD, events, group, fd, number)
   }
 
   leave(group: number, fd: number): void {
+    this.#expected.delete(fd)
     this.#calls.control(group, EPOLL_CTL_DEL, fd, this.#scratch.address)
   }
 
@@ -244,6 +248,7 @@ export class Sockets {
 
   #register(operation: number, events: number, group: number, fd: number, number: number): boolean {
     const { bytes, address } = this.#scratch
+    this.#expected.set(fd, events)
     bytes.writeUInt32LE(events, 0)
     bytes.fill(0, DATA_AT, DATA_AT + 8)
     bytes.writeUInt32LE(number, DATA_AT)

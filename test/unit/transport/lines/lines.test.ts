@@ -1,6 +1,6 @@
 /** Lines over real sockets, but the tests decide what the system takes, and when the packets of ZeroMQ arrive. */
 import { expect } from 'chai'
-import { setImmediate as turn } from 'node:timers/promises'
+import { setImmediate as turn, setTimeout as pause } from 'node:timers/promises'
 import { newOffer, writeOffer } from '../../../../src/transport/lines/greetings.ts'
 import { MOST_BODY } from '../../../../src/transport/lines/line.ts'
 import type { Carrier, Lines } from '../../../../src/transport/lines/lines.ts'
@@ -27,6 +27,8 @@ class Relay implements Carrier {
   /** Its packets are still on their way. */
   isHeld = false
   isListening = false
+  /** A rank that has a line listens to ZeroMQ whenever it falls asleep. */
+  sleeps = 0
   /** An exit would lose packets of its own. */
   isSending = false
   /** Packets that it has delivered since the last acknowledgement. Their sender keeps a copy of them. */
@@ -59,6 +61,7 @@ class Relay implements Carrier {
 
   listen(active: boolean): void {
     this.isListening = active
+    if (active) this.sleeps++
   }
 
   limits(): PacketLimits {
@@ -317,6 +320,57 @@ describe('pieces that a line has no room for', () => {
     }
     expect(zero.lines.flush(() => false)).to.equal(true)
     await poll([one], () => !zero.lines.flush(() => false) && one.arrivals.length >= sizes.length)
+    one.expectFrom(0, sizes)
+  })
+})
+
+describe('a rank that sleeps beside its line', () => {
+  afterEach(closeAll)
+
+  async function fallAsleep({ lines, relay }: Rank): Promise<void> {
+    lines.listen(true)
+    await poll([], () => relay.isListening)
+  }
+
+  /** A rank that cannot sleep takes a whole core. It also never counts as blocked, so zmpirun explains no hang. */
+  async function expectSleep({ relay }: Rank): Promise<void> {
+    const before = relay.sleeps
+    await pause(100)
+    expect(relay.sleeps - before, 'times that it has fallen asleep').to.be.below(3)
+  }
+
+  it('stays asleep while the packets of the line wait for one of ZeroMQ, and then gets all', async () => {
+    const [zero, one] = await openWithLines()
+    one.relay.isHeld = true
+    zero.send(1, MOST_BODY + 8)
+    zero.send(1, 8)
+    await fallAsleep(one)
+    zero.send(1, 16)
+    await expectSleep(one)
+    one.relay.isHeld = false
+    one.relay.poll()
+    await poll([], () => one.arrivals.length >= 3)
+    one.expectFrom(0, [MOST_BODY + 8, 8, 16])
+  })
+
+  it('stays asleep after a poll of its program has sent the pieces that waited', async () => {
+    const [zero] = await openWithLines()
+    zero.room = 1000
+    zero.send(1, 10_000, true)
+    await fallAsleep(zero)
+    zero.room = Infinity
+    zero.lines.poll()
+    expect(zero.lines.queued(1)).to.equal(0)
+    await expectSleep(zero)
+  })
+
+  it('is woken by room for pieces that it has sent in its sleep, as when ZeroMQ has brought the request', async () => {
+    const [zero, one] = await openWithLines()
+    await fallAsleep(zero)
+    const sizes = sendTooMuch(zero, 1)
+    zero.room = Infinity
+    one.relay.isHeld = true
+    await poll([one], () => one.arrivals.length >= sizes.length)
     one.expectFrom(0, sizes)
   })
 })
