@@ -103,8 +103,6 @@ export interface Batch {
   readonly dropped: number
   readonly started: number
   readonly now: number
-  /** Milliseconds that are to be added to the clock to get the time of day. */
-  readonly epoch: number
 }
 
 export function encodeCalls(numbers: Float64Array): string {

@@ -393,7 +393,6 @@ class Recorder {
       dropped: this.#dropped,
       started: this.#started,
       now: now + this.#offset,
-      epoch: performance.timeOrigin - this.#offset,
     }
     this.#length = 0
     this.#places = []

@@ -61,7 +61,8 @@ export class Recording {
   readonly host: number
   started = 0
   now = 0
-  epoch = 0
+  /** How far the clock of this rank is behind the launcher's, plus the time that its quickest batch took to get there. */
+  lag = Infinity
   dropped = 0
   readonly spans: Span[] = []
   readonly communicators: CommunicatorFacts[] = []
@@ -75,10 +76,11 @@ export class Recording {
     this.host = host
   }
 
-  add(batch: Batch): void {
+  /** @param arrived by the launcher's clock */
+  add(batch: Batch, arrived: number): void {
     this.started = batch.started
     this.now = batch.now
-    this.epoch = batch.epoch
+    this.lag = Math.min(this.lag, arrived - batch.now)
     this.dropped += batch.dropped
     this.spans.push(...batch.spans)
     this.#places.push(...batch.places)
@@ -280,7 +282,9 @@ function alignClocks(
       // `there` is too long by what the other clock is ahead, `back` too short by as much.
       if (there !== undefined && back !== undefined && !clocks.has(other)) clocks.set(other, clock - (there - back) / 2)
     }
-  // Without messages in both directions, the time of day tells, which is right to some ms.
-  for (const { host, epoch } of recordings) if (!clocks.has(host)) clocks.set(host, epoch - (first?.epoch ?? 0))
+  // Without messages in both directions, the arrival of the batches tells. The time of day of a host may be wrong by any amount.
+  const lagOf = (host: number | undefined): number =>
+    Math.min(...recordings.flatMap((recording) => (recording.host === host ? recording.lag : [])))
+  for (const host of hosts) if (!clocks.has(host)) clocks.set(host, lagOf(host) - lagOf(first?.host))
   return clocks
 }

@@ -46,7 +46,7 @@ export class Insight {
         this.#recordings = createRecordings(plan)
         this.#restarts++
       },
-      onRecorded: (rank: number, batch: Batch) => this.#recordings[rank]?.add(batch),
+      onRecorded: (rank: number, batch: Batch) => this.#recordings[rank]?.add(batch, performance.now()),
     }
   }
 

@@ -19,6 +19,8 @@ interface Rank {
   /** The time on this rank's clock when the first rank's clock shows 0. */
   readonly clock?: number
   readonly host?: number
+  /** Milliseconds that its batch takes to the launcher. */
+  readonly delay?: number
   readonly place?: string
   readonly mark?: string
 }
@@ -26,7 +28,7 @@ interface Rank {
 /** A job of 1 s in which each rank has recorded these calls, in ms. */
 function timeline(...ranks: readonly Rank[]): Timeline {
   return joinRecordings(
-    ranks.map(({ calls, clock = 0, host = 0, place = 'program.ts:1', mark }, rank) => {
+    ranks.map(({ calls, clock = 0, host = 0, delay = 7 * host, place = 'program.ts:1', mark }, rank) => {
       const recording = new Recording(rank, host)
       const numbers = calls.flatMap(({ operation, start, end, peer = -1, tag = 0, bytes = 0, count = 1 }) => {
         const [from, to] = [start + clock, end + clock]
@@ -41,10 +43,8 @@ function timeline(...ranks: readonly Rank[]): Timeline {
         dropped: 0,
         started: clock,
         now: clock + 1000,
-        // The time of day of this host is wrong by some ms.
-        epoch: 1e12 - clock + 7 * host,
       }
-      recording.add(batch)
+      recording.add(batch, 12_345 + 1000 + delay)
       return recording
     }),
   )
@@ -151,7 +151,7 @@ describe('the time line of a job', () => {
     ])
   })
 
-  it('finds the clocks of other hosts from the messages, whatever their time of day', () => {
+  it('finds the clocks of other hosts from messages in both directions', () => {
     const { ranks, transfers } = timeline(
       {
         calls: [
@@ -170,6 +170,16 @@ describe('the time line of a job', () => {
     )
     expect(ranks[1]?.calls[0]?.end).to.be.closeTo(100.1, 0.01)
     for (const { send, receive } of transfers) expect(receive.end).to.be.above(send.start)
+  })
+
+  it('finds the clock of a host that only receives from the quickest report of its ranks', () => {
+    const other = { clock: 5_000_000, host: 1 }
+    const { ranks } = timeline(
+      { delay: 1, calls: [{ operation: 'send', peer: 1, start: 100, end: 100.01 }] },
+      { ...other, delay: 80, calls: [{ operation: 'receive', peer: 0, start: 0, end: 100.1 }] },
+      { ...other, delay: 2, calls: [] },
+    )
+    expect(ranks[1]?.calls[0]?.end).to.be.closeTo(101.1, 0.01)
   })
 
   it('puts ranks that are alike on one line of the table', () => {
