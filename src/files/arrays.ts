@@ -1,6 +1,6 @@
 /** `writeArray` and `readArray`: one array in a `.npy` file of NumPy, of which every rank has a block. */
-import { constants } from 'node:fs'
-import { open, realpath, rename, rm, stat, statfs, type FileHandle } from 'node:fs/promises'
+import { constants, type Stats } from 'node:fs'
+import { access, lchown, open, realpath, rename, rm, stat, statfs, type FileHandle } from 'node:fs/promises'
 import { relative as relativePath, resolve as resolvePath } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { crc32 } from 'node:zlib'
@@ -108,7 +108,7 @@ async function writeBlock(
     samples = (await agree(own, writing)).flat()
     await fromRoot(own, async () => {
       if (hasSeveralHosts) await untilWhole(file, samples)
-      await rename(file.part, file.path)
+      await replace(file)
     })
   } catch (error) {
     // A session has ended the call, so rank 0 lives and may still use the file. But a rank that has failed to open it may have made another.
@@ -215,10 +215,13 @@ async function createPart(
 ): Promise<bigint> {
   const old = await stat(target).catch(() => undefined)
   if (old?.isFile() === false) throw new TypeError(`${target} is no regular file; legal: the path of a new or old file`)
+  // The new file gets the same mode, so the ranks could not open it. Root can.
+  if (old !== undefined && (old.mode & constants.S_IWUSR) === 0) await access(target, constants.W_OK)
   // A rank of an earlier job may still have it open.
   await rm(part, { force: true })
   const file = await open(part, 'wx', old?.mode)
   try {
+    if (old !== undefined) await keepAccess(file, old).catch(() => {})
     await file.truncate(size)
     await file.write(header, 0, header.length, 0)
     return (await file.stat({ bigint: true })).ino
@@ -232,6 +235,22 @@ async function createPart(
   } finally {
     await file.close()
   }
+}
+
+/** Gives a new file the group and the mode of the old one. If it cannot have that group, its mode keeps the limits of the umask. */
+async function keepAccess(file: FileHandle, { gid, mode }: Stats): Promise<void> {
+  await file.chown(-1, gid)
+  await file.chmod(mode & 0o777)
+}
+
+/**
+ * Gives the new file its name. Root also gives it the owner of the old one. That must come last, because in a directory such as /tmp,
+ * Linux may let nobody open another user's file as `openPart` does.
+ */
+async function replace({ part, path }: PartFile): Promise<void> {
+  const old = await stat(path).catch(() => undefined)
+  if (old !== undefined && process.geteuid?.() === 0) await lchown(part, old.uid, -1).catch(() => {})
+  await rename(part, path)
 }
 
 /** Some bytes that a rank has written, by their checksum. */

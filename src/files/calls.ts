@@ -84,11 +84,13 @@ const NEXT_STEPS: Readonly<Record<string, string>> = {
 /** Returns the same error. If a call on an open file has failed, the message gets the path, which Node does not know there. */
 export function withPath(error: unknown, path: string | URL): Error {
   const named = withErrorName(error)
-  if (named.errno === undefined || named.path !== undefined) return named
-  const next = NEXT_STEPS[named.code ?? '']
-  named.path = String(path)
-  named.message = `${named.message} '${named.path}'${next === undefined ? '' : `; next: ${next}`}`
-  // The stack begins with the message.
+  if (named.errno === undefined) return named
+  if (named.path === undefined) {
+    const next = NEXT_STEPS[named.code ?? '']
+    named.path = String(path)
+    named.message = `${named.message} '${named.path}'${next === undefined ? '' : `; next: ${next}`}`
+  }
+  // The stack begins with the message. The old one may also end before the line of the program.
   Error.captureStackTrace(named)
   return named
 }

@@ -1,5 +1,5 @@
 import { execFile } from 'node:child_process'
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
@@ -10,6 +10,7 @@ import { zmpirun } from '../support/zmpirun.ts'
 const program = fileURLToPath(new URL('../../../test/files/programs/lines.ts', import.meta.url))
 const first = fileURLToPath(new URL('../../../test/files/programs/first-rank.ts', import.meta.url))
 const dying = fileURLToPath(new URL('../../../test/files/programs/dying.ts', import.meta.url))
+const refused = fileURLToPath(new URL('../../../test/files/programs/refused.ts', import.meta.url))
 
 describe('lines of a file', function () {
   this.timeout(60_000)
@@ -114,6 +115,29 @@ describe('an array file', function () {
       rmSync(directory, { recursive: true })
     }
   })
+
+  // Root may write to any file.
+  const within = process.getuid?.() === 0 ? ['setpriv', '--bounding-set', '-dac_override'] : []
+  for (const [what, mode, umask, name] of [
+    ['the old one is read-only', 0o444, 0o022, 'a.npy'],
+    ['a rank may not open the new one', undefined, 0o222, 'a.npy.part'],
+  ] as const)
+    it(`is named, with the line of the program, if ${what} @more`, async () => {
+      const directory = mkdtempSync(join(tmpdir(), 'zmpi-files-'))
+      try {
+        if (mode !== undefined) writeFileSync(join(directory, 'a.npy'), 'old', { mode })
+        const before = readdirSync(directory)
+        const words = ['-n', '2', refused, join(directory, 'a.npy'), String(umask)]
+        const { stderr } = await zmpirun(words, { within })
+        expect(stderr)
+          .to.match(/EACCES: permission denied/)
+          .and.include(`/${name}'`)
+        expect(stderr).to.match(/next: see \S+refused\.ts:\d/)
+        expect(readdirSync(directory)).to.deep.equal(before)
+      } finally {
+        rmSync(directory, { recursive: true })
+      }
+    })
 
   it('is whole on all hosts, or stays the old one, whatever their file system does @more', async () => {
     const inTests = (name: string): string => fileURLToPath(new URL(`../../../test/${name}`, import.meta.url))

@@ -1,6 +1,8 @@
 import { execFileSync, spawnSync } from 'node:child_process'
 import {
   appendFileSync,
+  chmodSync,
+  chownSync,
   existsSync,
   mkdirSync,
   mkdtempSync,
@@ -270,6 +272,16 @@ describe('arrays in files', () => {
     symlinkSync('target.npy', path)
     expect(await write([[Int8Array.of(1)], [Int8Array.of(2)]])).to.deep.equal([])
     expect((await readArray(target)).array).to.deep.equal(Int8Array.of(1, 2))
+  })
+
+  it('keep the mode of the file that they replace, whatever the umask, and its owner and group', async () => {
+    writeFileSync(path, '')
+    chmodSync(path, 0o666)
+    // Only root may give a file away, as in a container that writes to the directory of a user.
+    if (process.getuid?.() === 0) chownSync(path, 1234, 5678)
+    const { mode, uid, gid } = statSync(path)
+    expect(await write([[Int8Array.of(1)], [Int8Array.of(2)]])).to.deep.equal([])
+    expect(statSync(path)).to.include({ mode, uid, gid })
   })
 
   it('reject on all ranks if each has a path of its own', async () => {
