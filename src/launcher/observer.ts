@@ -87,8 +87,8 @@ export class Observer {
   }
 
   /**
-   * A row for each rank, and if all have waited for some time, what is on its way or does not fit together. Takes up to
-   * `COMPUTING` ms.
+   * A row for each rank, and the packets that are late. If all ranks have waited for some time without such packets, it adds what does
+   * not fit together. Takes up to `COMPUTING` ms.
    * @param advises adds how to find the line of a rank that computes
    * @param isNetwork the network has failed, so the waits tell nothing about mistakes of the program
    */
@@ -98,11 +98,10 @@ export class Observer {
     const size = this.#live().length
     const states = await this.#surveys.ask(this.#talkative(), false, COMPUTING)
     const table = activityTable(this.#options.records.map((record) => activityOf(record, states.get(record.rank))))
-    if (states.size === size && haveWaited(states, STILL) && !isNetwork) {
-      // A packet that is still on its way may end the waits, so they show no mistake then.
-      const missing = lossLines(missingPackets(states), 'packet').map((line) => `still on the way: ${line}`)
-      return [...table, ...(missing.length > 0 ? missing : standstillLines(states))]
-    }
+    const late = isNetwork ? [] : lateLines(states)
+    // A packet that is still on its way may end the waits, so they show no mistake then.
+    if (late.length > 0) return [...table, ...late]
+    if (states.size === size && haveWaited(states, STILL) && !isNetwork) return [...table, ...standstillLines(states)]
     return advises ? [...table, ...stackLines(this.#options.records.filter(({ rank }) => !states.has(rank)))] : table
   }
 
@@ -166,8 +165,20 @@ export class Observer {
   }
 }
 
+function hasWaited({ phase, seconds }: RankState, least: number): boolean {
+  return phase === 'waiting' && seconds >= least
+}
+
 function haveWaited(states: States, least: number): boolean {
-  return [...states.values()].every(({ phase, seconds }) => phase === 'waiting' && seconds >= least)
+  return [...states.values()].every((state) => hasWaited(state, least))
+}
+
+/** Names the packets that were sent to ranks which have waited for some time. */
+function lateLines(states: States): string[] {
+  const late = missingPackets(states).filter(({ destination }) =>
+    hasWaited(states.get(destination) as RankState, STILL),
+  )
+  return lossLines(late, 'packet').map((line) => `still on the way: ${line}`)
 }
 
 function activityOf(record: RankRecord, state: RankState | undefined): RankActivity {

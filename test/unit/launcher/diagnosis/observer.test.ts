@@ -148,6 +148,13 @@ describe('Observer', () => {
     expect(lines.slice(1)).to.deep.equal(['still on the way: 2 packets from rank 0 to rank 1'])
   })
 
+  it('names late packets whatever their sender does, but none that were sent to a busy rank', async () => {
+    const sender = waits({ phase: 'exiting', packets: [[1, 2, 0]] })
+    const tableAfter = async (seconds: number) => (await observe(states(sender, waits({ seconds }))).table()).join()
+    expect(await tableAfter(5)).to.include('still on the way: 2 packets from rank 0 to rank 1')
+    expect(await tableAfter(0)).to.not.include('on the way')
+  })
+
   it('is silent once it is stopped', async () => {
     const observer = observe(still)
     for (const rank of [0, 1]) observer.heard(rank, { type: 'blocked' })
