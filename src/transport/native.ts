@@ -438,7 +438,7 @@ function bind(koffi: Koffi) {
     },
     /** Finds a function of the C library or of Node by its prototype. Pointers are `uintptr_t`. Throws if there is none. */
     lookUp: (prototype: string): ((...values: readonly number[]) => number) => call(prototype),
-    /** The error number of the last call that has failed. */
+    /** The error number of the last call that has failed. Rarely, Node changes it in between, so no job may end by it alone. */
     errno: (): number => koffi.errno(),
     /** New memory of more than 64 bytes for the functions that `lookUp` finds. V8 never moves it. */
     pin(length: number): { readonly bytes: Buffer; readonly address: number } {

@@ -31,8 +31,8 @@ const TCP_CONGESTION = 13
 const RTT_AT = 68
 /** Up to this time, hosts are near. */
 const NEAR = 1000
-/** The state of a connection that the other side has broken. */
-const TCP_CLOSE = 7
+/** States of a connection: it is open, the other side has broken it, or the other side has ended only its own direction. */
+const [TCP_ESTABLISHED, TCP_CLOSE, TCP_CLOSE_WAIT] = [1, 7, 8]
 const MSG_NOSIGNAL = 0x4000
 const SIOCOUTQ = 0x5411
 const BACKLOG = 256
@@ -163,7 +163,7 @@ export class Sockets {
   /** Returns how many bytes the system has taken, perhaps 0, or `CLOSED`. */
   send(fd: number, { address }: Pinned, from: number, bytes: number): number {
     const sent = this.#calls.send(fd, address + from, bytes, MSG_NOSIGNAL)
-    return sent >= 0 ? sent : this.#isTemporary() ? 0 : CLOSED
+    return sent >= 0 ? sent : this.#maySendLater(fd) ? 0 : CLOSED
   }
 
   /** Returns how many bytes have come, perhaps 0, or `CLOSED`. */
@@ -179,10 +179,7 @@ export class Sockets {
     const { bytes, address } = this.#scratch
     if (this.#calls.ioctl(fd, SIOCOUTQ, address) !== 0 || bytes.readInt32LE(0) === 0) return 0
     const count = bytes.readInt32LE(0)
-    // The first byte of `struct tcp_info` is the state.
-    bytes.writeUInt32LE(1, 64)
-    this.#calls.getOption(fd, IPPROTO_TCP, TCP_INFO, address, address + 64)
-    return bytes[0] === TCP_CLOSE ? 0 : count
+    return this.#state(fd) === TCP_CLOSE ? 0 : count
   }
 
   close(fd: number): void {
@@ -297,9 +294,18 @@ export class Sockets {
     return isFour ? 16 : 28
   }
 
-  #isTemporary(): boolean {
-    const error = this.#errno()
-    return error === EAGAIN || error === EINTR
+  /** A send has failed. Node may have changed `errno` since, so only the state of the connection proves its end. */
+  #maySendLater(fd: number): boolean {
+    if (this.#errno() === EAGAIN) return true
+    const state = this.#state(fd)
+    return state === TCP_ESTABLISHED || state === TCP_CLOSE_WAIT
+  }
+
+  /** The first byte of `struct tcp_info`. */
+  #state(fd: number): number | undefined {
+    const { bytes, address } = this.#scratch
+    bytes.writeUInt32LE(1, 64)
+    return this.#calls.getOption(fd, IPPROTO_TCP, TCP_INFO, address, address + 64) === 0 ? bytes[0] : undefined
   }
 
   #fail(call: string): never {

@@ -16,7 +16,7 @@ import { JOB } from '../../../support/networks.ts'
 import { Random } from '../../../support/random.ts'
 
 const native = loadNative() as Native
-const EAGAIN = 11
+const [ENOENT, EAGAIN] = [2, 11]
 const PIECE = 65_536
 
 /** Stands in for ZeroMQ. It delivers only in `poll`. */
@@ -82,6 +82,8 @@ class Rank extends Station {
   readonly relay: Relay
   /** Bytes that the system still takes. */
   room = Infinity
+  /** What `errno` shows while there is no room. */
+  errno = EAGAIN
   /** What comes through a line is still on its way. */
   isHeld = false
   /** The network changes the last byte of what comes. */
@@ -128,7 +130,7 @@ class Rank extends Station {
         return received
       },
     })
-    return { ...calls, errno: () => (this.room === 0 ? EAGAIN : native.errno()) }
+    return { ...calls, errno: () => (this.room === 0 ? this.errno : native.errno()) }
   }
 
   override lost(peer: number, reason: string, isGarbled?: boolean): void {
@@ -283,6 +285,17 @@ describe('pieces that a line has no room for', () => {
     zero.room = Infinity
     one.relay.isHeld = true
     await poll([one], () => one.arrivals.length >= sizes.length)
+    one.expectFrom(0, sizes)
+  })
+
+  it('arrive although Node has changed errno after the system has refused them', async () => {
+    const [zero, one] = await openWithLines()
+    zero.errno = ENOENT
+    const sizes = sendTooMuch(zero, 1)
+    zero.lines.poll()
+    zero.room = Infinity
+    await poll([zero, one], () => one.arrivals.length >= sizes.length || zero.losses.length > 0)
+    expect(zero.losses).to.deep.equal([])
     one.expectFrom(0, sizes)
   })
 
