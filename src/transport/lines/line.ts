@@ -26,6 +26,7 @@ const SINGLES = 4
 /** For so many milliseconds, a packet that must leave waits for room before it makes a detour. */
 const MOMENT = 0.05
 
+/** The connection of two ranks, with both its directions. */
 export interface Line {
   readonly fd: number
   readonly output: LineOutput
