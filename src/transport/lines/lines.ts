@@ -156,6 +156,7 @@ export class Lines implements Transport {
   #offers = 0
   #polls = 0
   #isListening = false
+  /** `Waiting` cannot tell this, because it still counts as asleep while it wakes its companion. */
   #isAsleep = false
   #isClosed = false
   readonly #packet: Packet = {
