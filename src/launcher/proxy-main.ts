@@ -304,7 +304,10 @@ async function approach(
       if (found === undefined) throw new Error('not all ranks have come')
       obstacle = undefined
       log.debug({ endpoints: found.endpoints }, 'looking for rank 0')
-      const member = await tryEndpoints(found, over, lease, place, rendezvous)
+      const { endpoints, fallback = [], key } = found
+      let member = await tryEndpoints(endpoints, key, over, lease, place, rendezvous)
+      if (fallback.length > 0 && !isOver) member ??= await tryEndpoints(fallback, key, over, lease, place, rendezvous)
+      if (member === undefined) throw new Error(`it does not answer at ${[...endpoints, ...fallback].join(', ')}`)
       clearTimeout(limit)
       return member
     } catch (error) {
@@ -321,14 +324,15 @@ async function approach(
   }
 }
 
-/** Tries all endpoints at once. Resolves with the first that answers before the time for the start is `over`. */
+/** Tries all endpoints at once. Resolves with the first that answers before the time for the start is `over`, if one does. */
 async function tryEndpoints(
-  { endpoints, key }: CoordinatorAddress,
+  endpoints: readonly string[],
+  key: CoordinatorAddress['key'],
   over: Promise<undefined>,
   lease: number,
   place: RankPlace,
   rendezvous: Rendezvous,
-): Promise<Member> {
+): Promise<Member | undefined> {
   const connections: LauncherConnection[] = []
   let chosen: LauncherConnection | undefined
   const attempts = endpoints.map(async (endpoint): Promise<Member> => {
@@ -357,16 +361,16 @@ async function tryEndpoints(
   try {
     const member = await within(ATTEMPT, Promise.race([Promise.any(attempts), over]))
     chosen = member?.connection
-    if (member !== undefined) return member
+    return member
   } catch (error) {
     const errors: unknown[] = (error as AggregateError).errors
     // Another job is only in the way at a place that the user has named.
     const reason = errors.find((one) => one instanceof CoordinatorRefusal || (one instanceof OtherJob && isPlaceNamed))
     if (reason !== undefined) throw reason
+    return undefined
   } finally {
     for (const connection of connections) if (connection !== chosen) connection.close()
   }
-  throw new Error(`it does not answer at ${endpoints.join(', ')}`)
 }
 
 const instance = randomBytes(16).toString('hex')

@@ -299,6 +299,7 @@ function afterBreak(reason: string, speaker: Speaker | undefined): string {
   if (how !== undefined)
     return `see whether a firewall or NAT between these hosts ends connections that are open${how === 'lost' ? ', or refuses new ones' : ''}`
   const option = speaker === 'zmpi' ? 'ZMPI_INTERFACE' : '--interface'
+  if (reason.endsWith('has no IPv6')) return `name a network that all hosts have (${option})`
   return /^connection to rank \d+ on /.test(reason)
     ? `open the firewall between these hosts, or name another network that they share (${option})`
     : REPORT_IT
@@ -348,7 +349,7 @@ const HOST_REMEDIES: Readonly<Record<string, RegExp>> = {
   'create it there, or name one that every host has: --wdir DIR': /--wdir .*: not a directory/,
   'copy it to the same path there, or run it from a directory that all hosts share': /program .* not found/,
   [`if the login there takes long, allow more seconds: ZMPI_START_TIMEOUT=120${BY_HAND}`]: /has not answered within/,
-  'name a network that every host has, such as --interface 10.0.0.0/8': /no --interface/,
+  'name a network that every host has, such as --interface 10.0.0.0/8': /no --interface|only a link-local address/,
   'choose the network of the hosts by --interface, or run zmpirun on a machine that they reach, such as the login node':
     /zmpirun does not answer|lost zmpirun at/,
   '': /: install |\(ulimit -n\)/,

@@ -13,8 +13,10 @@ const HOSTS = [1, 2, 3]
 const BOUNDED = { encoding: 'utf8', stdio: 'pipe', timeout: 30_000 } as const
 const SSHD = '/usr/sbin/sshd'
 /** Kinds of routes that give the errors of firewalls. */
-const ROUTES = { EHOSTUNREACH: 'unreachable', EACCES: 'prohibit' }
+const ROUTES = { EHOSTUNREACH: 'unreachable', EACCES: 'prohibit', EINVAL: 'blackhole' }
 const [USUAL_MTU, JUMBO_MTU] = [1500, 9000]
+/** Each has three numbers of bytes: the least, the first and the most. */
+const TCP_BUFFERS = ['net.ipv4.tcp_wmem', 'net.ipv4.tcp_rmem']
 
 /** Why there can be no such hosts here; undefined: there can. */
 export function whyNoHosts(): string | undefined {
@@ -35,6 +37,19 @@ export function whyNoHosts(): string | undefined {
     return isMissing ? 'iproute2 is not installed' : 'no network can be made here'
   }
   return undefined
+}
+
+/** Starts hosts for this work, and stops them after it. @param name of the work, for the error if there can be no hosts */
+export async function onOwnHosts<T>(name: string, work: (hosts: Hosts) => Promise<T>): Promise<T> {
+  const reason = whyNoHosts()
+  if (reason !== undefined) throw new Error(`${name} needs three hosts on this machine, but ${reason}`)
+  const hosts = new Hosts()
+  try {
+    await hosts.start()
+    return await work(hosts)
+  } finally {
+    hosts.stop()
+  }
 }
 
 export class Hosts {
@@ -133,6 +148,25 @@ export class Hosts {
     execFileSync('tc', ['-n', this.#namespace(host), 'qdisc', ...words.toSpliced(1, 0, 'dev', 'eth0', 'root')], BOUNDED)
   }
 
+  /** Limits the bytes that new TCP sockets of a host buffer in each direction. Returns the function that lifts the limit. */
+  limitBuffers(host: number, bytes: number): () => void {
+    const sysctl = (...words: string[]): string => this.#inNetwork(host, 'sysctl', ...words)
+    const before = TCP_BUFFERS.map((name) => `${name}=${sysctl('-n', name).trim()}`)
+    sysctl('-w', ...TCP_BUFFERS.map((name) => `${name}=4096 ${Math.min(bytes, 16_384)} ${bytes}`))
+    return () => void sysctl('-w', ...before)
+  }
+
+  /** Turns IPv6 off on a host. Returns the function that turns it on again. */
+  disableIpv6(host: number): () => void {
+    const change = (value: number): unknown =>
+      this.#inNetwork(host, 'sysctl', `net.ipv6.conf.all.disable_ipv6=${value}`)
+    change(1)
+    return () => {
+      change(0)
+      this.#addAddress6(host)
+    }
+  }
+
   /** Loses what one host sends to another, as a firewall does. The other direction works. */
   lose(from: number, to: number): void {
     const nobody = ['lladdr', '02:00:00:00:00:01', 'nud', 'permanent']
@@ -165,8 +199,7 @@ export class Hosts {
 
   /** Resets TCP connections of a host, as a firewall does that has forgotten them. @param choose gets them all, as two addresses with ports */
   reset(host: number, choose: (all: readonly string[]) => readonly string[]): void {
-    const ss = (...words: string[]): string =>
-      execFileSync('nsenter', [`--net=/run/netns/${this.#namespace(host)}`, 'ss', '-Htn', ...words], BOUNDED)
+    const ss = (...words: string[]): string => this.#inNetwork(host, 'ss', '-Htn', ...words)
     const all = [...ss('state', 'established').matchAll(/(\S+:\d+) +(\S+:\d+)/g)].map(
       ([, own, other]) => `${own} ${other}`,
     )
@@ -208,8 +241,7 @@ export class Hosts {
 
   /** Ports on which somebody listens in the network of a host: `address:port`. */
   listening(host: number): string[] {
-    const table = execFileSync('nsenter', [`--net=/run/netns/${this.#namespace(host)}`, 'ss', '-Hltn'], BOUNDED)
-    return table
+    return this.#inNetwork(host, 'ss', '-Hltn')
       .split('\n')
       .flatMap((line) => line.trim().split(/\s+/)[3] ?? [])
       .filter((address) => !address.endsWith(':22'))
@@ -217,9 +249,7 @@ export class Hosts {
 
   /** Connections between two hosts. */
   connections(host: number, other: number): number {
-    const inside = ['nsenter', `--net=/run/netns/${this.#namespace(host)}`]
-    const [file, ...words] = [...inside, 'ss', '-Htn', 'state', 'established', 'dst', this.address(other)]
-    return execFileSync(file, words, BOUNDED)
+    return this.#inNetwork(host, 'ss', '-Htn', 'state', 'established', 'dst', this.address(other))
       .split('\n')
       .filter((line) => line !== '').length
   }
@@ -232,9 +262,7 @@ export class Hosts {
     const pids = this.processes()
       .filter((process) => process.host === host && /^\S*\bnode /.test(process.command))
       .map(({ pid }) => String(pid))
-    const inside = host === 0 ? [] : ['nsenter', `--net=/run/netns/${this.#namespace(host)}`]
-    const [file, ...words] = [...inside, 'ss', '-Hltunp']
-    return execFileSync(file, words, BOUNDED)
+    return this.#inNetwork(host, 'ss', '-Hltunp')
       .split('\n')
       .filter((line) => {
         const holders = [...line.matchAll(/pid=(\d+),/g)].map(([, pid = '']) => pid)
@@ -243,6 +271,17 @@ export class Hosts {
       .map((line) => line.split(/\s+/))
       .map(([protocol = '', , , , address = '']) => `${protocol} ${address}`)
       .toSorted()
+  }
+
+  /** Runs a command in the network of a host, and returns its output. Host 0 is this machine. */
+  #inNetwork(host: number, ...command: string[]): string {
+    const [file = '', ...words] =
+      host === 0 ? command : ['nsenter', `--net=/run/netns/${this.#namespace(host)}`, ...command]
+    return execFileSync(file, words, BOUNDED)
+  }
+
+  #addAddress6(host: number): void {
+    ip('-n', this.#namespace(host), 'addr', 'add', `${this.address6(host)}/64`, 'dev', 'eth0', 'nodad')
   }
 
   #writeSshConfig(): void {
@@ -277,7 +316,7 @@ export class Hosts {
     ip('link', 'set', this.#link(host), 'master', this.#bridge, 'up')
     ip('-n', namespace, 'addr', 'add', `${this.address(host)}/24`, 'dev', 'eth0')
     ip('-n', namespace, 'addr', 'add', `${this.secondAddress(host)}/24`, 'dev', 'eth0')
-    ip('-n', namespace, 'addr', 'add', `${this.address6(host)}/64`, 'dev', 'eth0', 'nodad')
+    this.#addAddress6(host)
     ip('-n', namespace, 'link', 'set', 'eth0', 'up')
     ip('-n', namespace, 'link', 'set', 'lo', 'up')
     const options = [

@@ -1,5 +1,7 @@
 /** Hosts with several addresses, of both versions of IP. */
 import { expect } from 'chai'
+import { anyPort, hostOf } from '../../src/launcher/remote/addresses.ts'
+import { Hub } from '../../src/transport/zeromq/sockets.ts'
 import { describeRig, program } from './rig.ts'
 
 describeRig('hosts with several addresses', (rig) => {
@@ -46,6 +48,23 @@ describeRig('hosts with several addresses', (rig) => {
     expect(await rig.hosts.leftovers()).to.deep.equal([])
   })
 
+  it('are named when one host has no IPv6, and the ranks of the other listen there', async () => {
+    const restore = rig.hosts.disableIpv6(1)
+    const job = rig.run(['-H', 'h1,six2', '--lease', '1', program('first-contact.mjs')])
+    job.child.stdin?.end()
+    expect(await job.ended.finally(restore), job.stderr).to.equal(70)
+    expect(job.stderr)
+      .to.match(/connection to rank 1 on six2: it listens at tcp:\S+, but the host of rank 0 has no IPv6\n/)
+      .and.include('next: name a network that all hosts have (--interface)')
+  })
+
+  it('find the launcher at an address of IPv4, although it listens at one of IPv6 already', async () => {
+    const hub = new Hub(1000, 'none')
+    await hub.bind(anyPort(rig.hosts.address6(254)))
+    const endpoint = await hub.bind(anyPort(rig.hosts.ownAddress)).finally(() => hub.close())
+    expect(hostOf(endpoint)).to.equal(rig.hosts.ownAddress)
+  })
+
   it('are named when a switch loses their long frames, although short ones still pass through their line', async () => {
     const restore = rig.hosts.loseLongFrames(2)
     const job = rig.run(['-H', 'h1,h2', '--lease', '1', '--timeout', '60', program('long-message.mjs')])
@@ -80,7 +99,7 @@ describeRig('hosts with several addresses', (rig) => {
       .and.include('next: see whether its host has lost that address, or the rank runs in a container')
   })
 
-  for (const error of ['EHOSTUNREACH', 'EACCES'] as const)
+  for (const error of ['EHOSTUNREACH', 'EACCES', 'EINVAL'] as const)
     it(`are named when a firewall between them answers with ${error}`, async () => {
       const restore = rig.hosts.reject(1, 2, error)
       try {

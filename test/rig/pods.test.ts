@@ -34,20 +34,34 @@ describeRig('pods', (rig) => {
     expect(await rig.hosts.leftovers()).to.deep.equal([])
   })
 
-  it('meet if rank 0 has addresses of IPv4 and IPv6, and each of the others knows only one', async () => {
-    const [four, six] = [rig.hosts.ownAddress, rig.hosts.address6(254)]
-    const pods = [[four, six], [four], [six]].map((addresses, index) => {
-      const file = join(rig.hosts.directory, `hosts-${index}`)
-      writeFileSync(file, addresses.map((address) => `${address} ring-0\n`).join(''))
-      const named = ['sh', '-c', 'mount --bind "$0" /etc/hosts && exec "$@"', file]
-      return rig.command([...APART, ...named, process.execPath, program('ring.mjs')], {
-        ...{ JOB_COMPLETION_INDEX: String(index), ZMPI_SIZE: '3', ZMPI_RENDEZVOUS: `ring-0:${port}` },
-        ...{ ZMPI_SECRET: 'correct horse battery staple', ZMPI_START_TIMEOUT: '30', RESOLV_MULTI: 'on' },
+  /** For each pod, the addresses by which it knows rank 0. The C library puts IPv6 first. */
+  const NAMES: Readonly<Record<string, (four: string, six: string) => string[][]>> = {
+    'rank 0 has addresses of IPv4 and IPv6, and each of the others knows only one': (four, six) => [
+      [four, six],
+      [four],
+      [six],
+    ],
+    'rank 0 knows itself only by IPv4, and another one also by IPv6': (four, six) => [[four], [six, four], [four]],
+    'rank 0 takes its name for 127.0.1.1, and another one prefers IPv6': (four, six) => [
+      ['127.0.1.1'],
+      [six, four],
+      [four],
+    ],
+  }
+  for (const [what, namesOf] of Object.entries(NAMES))
+    it(`meet if ${what}`, async () => {
+      const pods = namesOf(rig.hosts.ownAddress, rig.hosts.address6(254)).map((addresses, index) => {
+        const file = join(rig.hosts.directory, `hosts-${index}`)
+        writeFileSync(file, addresses.map((address) => `${address} ring-0\n`).join(''))
+        const named = ['sh', '-c', 'mount --bind "$0" /etc/hosts && exec "$@"', file]
+        return rig.command([...APART, ...named, process.execPath, program('ring.mjs')], {
+          ...{ JOB_COMPLETION_INDEX: String(index), ZMPI_SIZE: '3', ZMPI_RENDEZVOUS: `ring-0:${port}` },
+          ...{ ZMPI_SECRET: 'correct horse battery staple', ZMPI_START_TIMEOUT: '30', RESOLV_MULTI: 'on' },
+        })
       })
+      for (const job of pods) expect(await job.ended, job.stderr).to.equal(0)
+      expect(await rig.hosts.leftovers()).to.deep.equal([])
     })
-    for (const job of pods) expect(await job.ended, job.stderr).to.equal(0)
-    expect(await rig.hosts.leftovers()).to.deep.equal([])
-  })
 
   it('say in their own logs why they end, since that of rank 0 may be deleted', async () => {
     const pods = [0, 1, 2].map((index) => pod(index, program('fail.mjs'), 'exit', '2'))

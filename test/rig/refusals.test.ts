@@ -22,6 +22,11 @@ describeRig('a host that cannot be used', (rig) => {
       ['-H', 'h1,nowhere', RING],
       /^zmpirun: host nowhere could not be used: its name is not known here\n/,
     ],
+    [
+      'has only a link-local address',
+      ['-H', 'h1,[fe80::1%lo]', RING],
+      /^zmpirun: host fe80::1%lo could not be used: it has only a link-local address .*\n {2}next: .*--interface/,
+    ],
     ['has no sshd', ['-H', 'h1,refused', RING], /^zmpirun: host refused could not be used: .*Connection refused\n/],
     [
       'does not know our key',

@@ -311,7 +311,7 @@ export class Coordinator {
     if (this.#verdict !== undefined) return this.#tell(rank, { type: 'refused', reason: this.#verdict })
     // A socket that listens everywhere has one port for all addresses.
     const { heartbeatPort = 0 } =
-      this.#listeners.find(({ endpoint }) => [hostOf(via), '0.0.0.0'].includes(hostOf(endpoint))) ?? {}
+      this.#listeners.find(({ endpoint }) => [hostOf(via), '0.0.0.0', '::'].includes(hostOf(endpoint))) ?? {}
     this.#tell(rank, { type: 'welcome', lease: this.#options.lease, heartbeatPort, secret: this.#secret })
     if (this.#registration.isComplete) this.#conclude('')
   }

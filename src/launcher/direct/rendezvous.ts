@@ -3,10 +3,9 @@
  * file, or through the key-value store of their launcher.
  */
 import { createHash, createPrivateKey, createPublicKey, hkdfSync, randomBytes } from 'node:crypto'
-import { promises as dns } from 'node:dns'
 import { once } from 'node:events'
 import { closeSync, constants, fstatSync, openSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
-import { Socket, connect } from 'node:net'
+import { Socket, connect, isIPv6 } from 'node:net'
 import { createInterface } from 'node:readline'
 import type { AddressMeeting, Engine, Meeting, PmiPort, RankPlace, Secret } from '../../bootstrap/engine.ts'
 import { refreshDirectoryOf } from '../../directories.ts'
@@ -15,12 +14,21 @@ import { jsonOf, pause } from '../../globals.ts'
 import type { Protection } from '../../transport/zeromq/keys.ts'
 import { createKeys } from '../../transport/zeromq/sockets.ts'
 import { Reaper } from '../reaper.ts'
-import { anyPort, onNetworks, onThisHost, outsideInterfaces } from '../remote/addresses.ts'
+import {
+  addressesOfHost,
+  anyPort,
+  everyAddress,
+  onNetworks,
+  onThisHost,
+  outsideInterfaces,
+} from '../remote/addresses.ts'
 import { askSlurm } from '../remote/starters.ts'
 
 export interface CoordinatorAddress {
   /** Any of them may lead there. */
   readonly endpoints: readonly string[]
+  /** To be tried if none of those answers. They have the other version of IP, because rank 0 may know itself by only one. */
+  readonly fallback?: readonly string[]
   /** Its public key; `none`: the user wants no encryption. */
   readonly key: string
 }
@@ -58,22 +66,27 @@ function atAddress(meeting: AddressMeeting, job: string): Rendezvous {
   const { host, port, ports = 1, isWide, secret } = meeting
   const keys = keysFrom(secret, job)
   const all = Array.from({ length: ports }, (_, index) => port + index).filter((each) => each < 65_536)
+  const endpointsAt = (address: string): string[] => all.map((each) => anyPort(address, `${each}`))
   return {
     async bindings() {
       const [first = host, ...further] = await addressesOf(meeting).catch(() => [])
       const own = new Set(outsideInterfaces().map(({ address }) => address))
       const isLoopback = isWide !== true && (host === 'localhost' || host === '::1' || host.startsWith('127.'))
       // Many machines think that their own name is 127.0.1.1, and others are reached through an address that is not theirs.
-      if (!own.has(first) && !isLoopback) return { addresses: [all.map((one) => `tcp://*:${one}`)], keys }
+      if (!own.has(first) && !isLoopback) return { addresses: [endpointsAt(everyAddress())], keys }
       // Others may know the name by another address. A pod may have one of IPv6 and one of IPv4, and its Service only the latter.
       const named = new Set([first, ...further.filter((address) => own.has(address))])
-      return { addresses: [...named].map((address) => all.map((one) => anyPort(address, `${one}`))), keys }
+      // zeromq.js prints a warning if a socket that listens already takes up IPv6.
+      const sorted = [...named].toSorted((one, other) => Number(isIPv6(other)) - Number(isIPv6(one)))
+      return { addresses: sorted.map(endpointsAt), keys }
     },
     async find() {
-      const [address = host] = await addressesOf(meeting).catch((error: unknown) => {
+      const [address = host, ...further] = await addressesOf(meeting).catch((error: unknown) => {
         throw (error as NodeJS.ErrnoException).syscall === 'getaddrinfo' ? new UnknownHost(host, error) : error
       })
-      return { endpoints: all.map((each) => anyPort(address, `${each}`)), key: keys === 'none' ? keys : keys.publicKey }
+      const other = further.find((each) => isIPv6(each) !== isIPv6(address))
+      const fallback = other === undefined ? [] : endpointsAt(other)
+      return { endpoints: endpointsAt(address), fallback, key: keys === 'none' ? keys : keys.publicKey }
     },
   }
 }
@@ -95,14 +108,13 @@ const AT_ONCE = 500
 
 /** The addresses of the host, the preferred one first. Slurm may know its nodes by other addresses than DNS, and is asked if DNS does not answer. */
 async function addressesOf({ host, isSlurmNode }: AddressMeeting): Promise<readonly string[]> {
-  const lookUp = async (name: string): Promise<string[]> =>
-    (await dns.lookup(name, { all: true })).map(({ address }) => address)
-  const known = lookUp(host)
+  const known = addressesOfHost(host)
   if (isSlurmNode !== true) return known
   const asked = Promise.race([known, pause(AT_ONCE).then(() => undefined)])
     .catch(() => undefined)
-    .then(async (found) => found ?? lookUp(await askSlurm(host)))
-  return Promise.any([known, asked])
+    .then(async (found) => found ?? addressesOfHost(await askSlurm(host)))
+  // If both fail, the error of the name server says more.
+  return Promise.any([known, asked]).catch(() => known)
 }
 
 const EVERYBODY_ELSE = 0o077

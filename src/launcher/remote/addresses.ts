@@ -17,9 +17,17 @@ const ANY_PORT = 9
 /** Milliseconds in which a name server that does not answer is asked again. */
 const LOOKUPS = 4000
 
+/** Such an address is of no use to another host, because it needs the name of an interface there. */
+function isLinkLocal(address: string): boolean {
+  return address.toLowerCase().startsWith('fe80:')
+}
+
 /** The address of the interface, or within the subnet, that `--interface` names. Throws if there is none. */
 export function addressOn(wanted: string, interfaces: Interfaces = networkInterfaces()): string {
-  const named = interfaces[wanted]?.toSorted((one, other) => one.family.localeCompare(other.family))
+  const named = interfaces[wanted]?.toSorted(
+    (one, other) =>
+      one.family.localeCompare(other.family) || Number(isLinkLocal(one.address)) - Number(isLinkLocal(other.address)),
+  )
   const [address] = named ?? (wanted.includes('/') ? withinSubnet(wanted, interfaces) : [])
   if (address === undefined) throw new Error(`there is no --interface ${wanted}; there are ${describe(interfaces)}`)
   return address.address
@@ -46,8 +54,8 @@ function describe(interfaces: Interfaces): string {
 
 /** The local end of the path to a host, by the routing table: nothing is sent. Rejects if the name is not known or no way leads there. */
 export async function localAddressTowards(host: string): Promise<string> {
-  const { address, family } = await resolveName(host)
-  const socket = createSocket(family === 6 ? 'udp6' : 'udp4')
+  const [address] = await resolveName(host)
+  const socket = createSocket(isIPv6(address) ? 'udp6' : 'udp4')
   try {
     await new Promise<void>((resolve, reject) => {
       socket.once('error', reject)
@@ -59,12 +67,23 @@ export async function localAddressTowards(host: string): Promise<string> {
   }
 }
 
+/**
+ * The addresses of a host, the preferred one first. Link-local ones are left out, and rejects if there are no others. They may come first,
+ * as for a machine's own name on Fedora.
+ */
+export async function addressesOfHost(host: string): Promise<readonly [string, ...string[]]> {
+  const all = (await dns.lookup(host, { all: true })).map(({ address }) => address)
+  const [first, ...further] = all.filter((address) => !isLinkLocal(address))
+  if (first === undefined) throw new Error(`it has only a link-local address (${all[0]}), which other hosts cannot use`)
+  return [first, ...further]
+}
+
 /** Name servers are slow to learn of hosts that have just come up. */
-async function resolveName(host: string): Promise<{ address: string; family: number }> {
+async function resolveName(host: string): ReturnType<typeof addressesOfHost> {
   const deadline = performance.now() + LOOKUPS
   for (let attempt = 1; ; attempt++) {
     try {
-      return await dns.lookup(host)
+      return await addressesOfHost(host)
     } catch (error) {
       if ((error as NodeJS.ErrnoException).code !== 'EAI_AGAIN' || performance.now() > deadline) throw error
       await pause(200 * 2 ** attempt)
@@ -103,7 +122,13 @@ export function onThisHost(): string[] {
 export function outsideInterfaces(): NetworkInterfaceInfo[] {
   return Object.values(networkInterfaces())
     .flatMap((list) => list ?? [])
-    .filter(({ internal, address }) => !internal && !address.startsWith('fe80:'))
+    .filter(({ internal, address }) => !internal && !isLinkLocal(address))
+}
+
+/** Stands for all addresses of this host: those of IPv4, or those of IPv6 if other hosts can reach no other. */
+export function everyAddress(): string {
+  const outside = outsideInterfaces()
+  return outside.length > 0 && outside.every(({ family }) => family === 'IPv6') ? '::' : '*'
 }
 
 /** So many endpoints fit into one value of a launcher's key-value store. */

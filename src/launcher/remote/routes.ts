@@ -2,7 +2,7 @@
  * Finds firewalls between hosts. ZeroMQ does not report a connection that cannot be made, and a rank may compute meanwhile. So the agent
  * itself connects once to each host to which its ranks connect.
  */
-import { connect, type Socket } from 'node:net'
+import { connect, isIPv6, type Socket } from 'node:net'
 import type { AgentMessage, FoundAddress, Network, RankMessage } from '../../protocol/control.ts'
 import { setWaitLimit } from '../../wait-limits.ts'
 import { hostOf, portOf } from './addresses.ts'
@@ -13,7 +13,9 @@ const LEAST = 5000
 /** Milliseconds between two attempts. */
 const RETRY = 500
 /** Errors that come from the network or a firewall. Others come from this process, and tell nothing about the ranks. */
-const NO_ROUTE = /^E(CONNREFUSED|(HOST|NET)(UNREACH|DOWN)|ACCES|PERM|TIMEDOUT)$/
+const NO_ROUTE = /^E(CONNREFUSED|(HOST|NET)(UNREACH|DOWN)|ACCES|PERM|TIMEDOUT|INVAL)$/
+/** Errors of a host on which IPv6 is turned off. */
+const NO_IPV6 = /^E(ADDRNOTAVAIL|AFNOSUPPORT)$/
 
 type Cut = RankMessage & { readonly type: 'cut' }
 
@@ -51,7 +53,7 @@ export class RouteChecks {
     if (host === '' || this.#hosts.has(host)) return
     let socket: Socket | undefined
     let retry: NodeJS.Timeout | undefined
-    let cause = ''
+    let reason = `nobody answers at ${address}`
     const end = (): void => {
       this.#checks.delete(peer)
       clearTimeout(limit)
@@ -61,14 +63,17 @@ export class RouteChecks {
     const attempt = (): void => {
       socket = connect({ host, port: portOf(address) }, end).unref()
       socket.on('error', ({ code = '' }: NodeJS.ErrnoException) => {
-        if (!NO_ROUTE.test(code) || !this.#checks.has(peer)) return end()
-        cause = ` (${code})`
+        if (!this.#checks.has(peer)) return end()
+        if (NO_ROUTE.test(code)) reason = `nobody answers at ${address} (${code})`
+        else if (NO_IPV6.test(code) && isIPv6(host))
+          reason = `it listens at ${address}, but the host of rank ${rank} has no IPv6`
+        else return end()
         retry = setTimeout(attempt, RETRY).unref()
       })
     }
     const limit = setWaitLimit(() => {
       end()
-      this.#report(rank, { type: 'cut', peer, reason: `nobody answers at ${address}${cause}` })
+      this.#report(rank, { type: 'cut', peer, reason })
     }, this.#patience).unref()
     this.#hosts.add(host)
     this.#checks.set(peer, { host, end })

@@ -400,7 +400,8 @@ class NotifyingRouter extends Router {
     if (place === '') this.bindSync(address)
     else this.#bindAtFirst(place, Number(first), Number(last))
     if (this.lastEndpoint === null) throw new Error(`${address} was bound, but has no endpoint`)
-    return this.lastEndpoint
+    // A socket that has IPv6 writes an address of IPv4 in a form that a host without IPv6 cannot use.
+    return this.lastEndpoint.replace(/^tcp:\/\/\[::ffff:([\d.]+)\]/, 'tcp://$1')
   }
 
   /** Binds to a free port of the range. Begins anywhere, so processes that start together seldom try the same ports. */

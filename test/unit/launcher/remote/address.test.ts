@@ -25,6 +25,11 @@ describe('addressOn', () => {
   for (const [wanted, address] of cases)
     it(`finds ${address} for ${wanted}`, () => expect(addressOn(wanted, INTERFACES)).to.equal(address))
 
+  it('takes a link-local address only if the interface has no other', () => {
+    const eth0 = ['fe80::7', 'fd00::7'].map((address) => ({ address, family: 'IPv6' as const }))
+    expect(addressOn('eth0', { eth0 })).to.equal('fd00::7')
+  })
+
   for (const wanted of ['eth1', '192.168.0.0/16', '10.0.0.0/99', 'nonsense/8', '10.1.2.3'])
     it(`tells what there is instead of ${wanted}`, () => {
       expect(() => addressOn(wanted, INTERFACES)).to.throw(
