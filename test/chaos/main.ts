@@ -15,6 +15,7 @@ import { runPool } from './pools.ts'
 import { programText, type Program } from './program.ts'
 import { shrink } from './shrink.ts'
 import { runSuspended } from './suspensions.ts'
+import { runTraffic } from './traffic.ts'
 
 const USAGE = `npm run chaos -- [options]
 
@@ -33,6 +34,7 @@ const USAGE = `npm run chaos -- [options]
                   thrower: a rank throws during random calls, and all ranks clean up
                   suspension: jobs, pools and sessions whose processes are all stopped for 35 s
                   outages: the network of three hosts fails under jobs, pools and sessions (needs root)
+                  traffic: messages of all sizes fill a slow network with small TCP buffers (needs root)
   --program N     only the program of this seed, as a failure names it
   --repeats N     so many times (1)
   --show          prints the program
@@ -108,6 +110,7 @@ const SERIES = {
   thrower: { runJob: runThrower, success: 'jobs have reported the error that ended them' },
   suspension: { runJob: runSuspended, success: 'rounds of 20 suspended jobs have ended well' },
   outages: { runJob: runOutage, success: 'jobs, pools and sessions have outlasted their outages, or have named them' },
+  traffic: { runJob: runTraffic, success: 'jobs have got all their messages, and have ended as they should' },
 }
 
 async function runSeries(name: keyof typeof SERIES, first: number, minutes: number): Promise<boolean> {

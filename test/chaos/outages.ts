@@ -7,7 +7,7 @@
 import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
-import { Hosts, whyNoHosts } from '../rig/hosts.ts'
+import { onOwnHosts, type Hosts } from '../rig/hosts.ts'
 import { RigJob, zmpirun } from '../rig/rig.ts'
 import { Random } from '../support/random.ts'
 import type { Kind } from './outage-program.ts'
@@ -148,14 +148,6 @@ export async function runScenario(hosts: Hosts, scenario: Scenario): Promise<str
 }
 
 /** Runs the scenario of the seed on hosts of its own. */
-export async function runOutage(seed: number): Promise<string | undefined> {
-  const reason = whyNoHosts()
-  if (reason !== undefined) throw new Error(`--over outages needs three hosts on this machine, but ${reason}`)
-  const hosts = new Hosts()
-  try {
-    await hosts.start()
-    return await runScenario(hosts, scenarioOf(seed))
-  } finally {
-    hosts.stop()
-  }
+export function runOutage(seed: number): Promise<string | undefined> {
+  return onOwnHosts('--over outages', (hosts) => runScenario(hosts, scenarioOf(seed)))
 }
