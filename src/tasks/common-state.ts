@@ -88,9 +88,14 @@ export interface SharedParts {
   readonly bytes?: number
 }
 
+/** Some hosts have no /dev/shm. Another file has no bound, so it must not take the memory that the processes need. */
+function createArrayFile(bytes: number): ReturnType<typeof createFile> {
+  return createFile(true) ?? (bytes <= process.availableMemory() / 2 ? createFile() : undefined)
+}
+
 /** The parts that the first rank offers to the others, with its own view of the numbers. */
 export function offerParts({ hasWords = false, hasFile = false, bytes = 0 }: SharedParts) {
-  const created = hasFile || bytes > 0 ? createFile(bytes > 0) : undefined
+  const created = bytes > 0 ? createArrayFile(bytes) : hasFile ? createFile() : undefined
   const place = hasWords ? takePlace() : undefined
   return { file: created?.file, words: place && openPlace(place, true), offered: { offer: created?.offer, place } }
 }

@@ -73,6 +73,19 @@ else
       expect(stderr).to.match(/\/dev\/shm has no room for \d+ bytes; .*--shm-size/)
     })
 
+    it('that cannot be written to is not needed for a shared array, unless that is too large for the machine', async () => {
+      const script = 'mount -t tmpfs -o ro tmpfs /dev/shm && exec "$@"'
+      const text = `
+        const [{ world }, { sharedArray }] = [await import('zmpi'), await import('zmpi/shared')]
+        const array = await sharedArray(Uint8Array, 2)
+        array[world.rank] = 7
+        await world.barrier()
+        console.log(array.join(), await sharedArray(Uint8Array, 2 ** 45).catch(({ code }) => code))`
+      const words = ['-n', '2', process.execPath, '--input-type=module', '-e', text]
+      const { stdout, stderr } = await zmpirun(words, { within: ['unshare', '--mount', 'sh', '-c', script, 'sh'] })
+      expect(stdout, stderr).to.match(/^(\[\d\] 7,7 ERR_LAUNCH\n){2}$/)
+    })
+
     it('is told when nothing but shared memory is wanted', async () => {
       const { code, stdout, stderr } = await flood('ro', 'true', '--transport', 'shm')
       expect([code, stdout]).to.deep.equal([2, ''])
