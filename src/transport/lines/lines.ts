@@ -16,16 +16,11 @@ import type { FastPath, Packet, PacketLimits, QueuedPacket, Receiver, Transport 
 import { DEFAULT_SPIN, Waiting, type Companion } from '../waiting.ts'
 import { ZEROMQ_LIMITS } from '../zeromq/keys.ts'
 import { keepalive } from '../zeromq/sockets.ts'
-import { Door, greet, readOffer, writeOffer, type Connected, type GreetingServices, type Offer } from './greetings.ts'
+import { Offers, type Connected, type GreetingServices, type OfferOptions } from './greetings.ts'
 import { LineInput, LineOutput, MOST_BODY, lineServices, type Line, type LineServices } from './line.ts'
 import { PLAIN_CIPHERS, openSslCiphers } from './records.ts'
-import { Sockets, ipAddressOf, portsOf } from './sockets.ts'
+import { Sockets } from './sockets.ts'
 
-/** A pair gets a line after so many packets through ZeroMQ, in both directions together. So many bytes, sent or announced, count as one. */
-const PACKETS = 32
-const PACKET_BYTES = 8192
-/** Descriptors are limited. */
-const MOST_LINES = 256
 /** Polls of one line between two pauses. They take as long as an answer between near hosts. */
 const POLLS = 48
 /** One poll of the lines in so many also polls ZeroMQ, which takes longer. */
@@ -49,11 +44,6 @@ const LIMITS: PacketLimits = {
 }
 const PIECE = 64 * 1024
 
-/** The flags of a packet of `Kind.line`. */
-const OFFER = 1
-/** There will be no line. The body says why. */
-const REFUSAL = 2
-
 /** ZeroMQ's transport. */
 export interface Carrier extends Transport {
   /** Where peers reach this process, once `open` has resolved. */
@@ -63,29 +53,18 @@ export interface Carrier extends Transport {
   acknowledge(peer: number): void
 }
 
-export interface LineTransportOptions {
-  /** World rank of this process. */
-  readonly rank: number
-  readonly job: number
-  /** Where ZeroMQ listens: `tcp://address:*`, or a range of ports. */
-  readonly bind: string
+export interface LineTransportOptions extends OfferOptions {
   /** Seals all records. Otherwise anybody in the network can read them. */
   readonly isEncrypted: boolean
   /** Seconds for which the network may fail without a loss. */
   readonly lease?: number | undefined
   readonly receiver: Receiver
-  /** Resolves with the address of a peer, see `ZeromqTransport`. */
-  readonly locate: (peer: number) => Promise<string>
-  /** The system calls, or why there are none. */
-  readonly native: Native | string
   /** Polls shared memory. Undefined if there is none. Then lines poll by themselves. */
   readonly waiting: Waiting | undefined
   /** How long to poll before sleeping, in µs. */
   readonly spin?: number | undefined
   /** The ranks of this host outnumber its cores. */
   readonly oversubscribed: boolean
-  /** Called with a line of text if a pair stays without a line. */
-  readonly say: (text: string) => void
 }
 
 /** Makes ZeroMQ's transport. */
@@ -94,16 +73,10 @@ export type OpenCarrier = (receiver: Receiver) => Carrier
 /** This rank and another one on a different host. */
 class Pair implements FastPath {
   readonly rank: number
-  /** Packets until this rank offers a line, see `PACKETS`. */
-  untilOffer = PACKETS
-  /** There was an offer. A pair gets only one. */
-  isOffered = false
   line: Line | undefined
   /** The number of the next packet to be delivered, and later packets that have come through ZeroMQ. */
   due = 0
   readonly early = new Map<number, QueuedPacket>()
-  /** Gives up connecting. */
-  giveUp: (() => void) | undefined
   /** Its ZeroMQ connection has ended. */
   isCut = false
   /** It is lost when its last packets had time to arrive. */
@@ -137,11 +110,11 @@ export class Lines implements Transport {
   readonly #options: LineTransportOptions
   readonly #receiver: Receiver
   readonly #carrier: Carrier
+  readonly #offers: Offers
   readonly #pairs: (Pair | undefined)[] = []
   /** Made with the first line. */
   #greetings: GreetingServices | undefined
   #services: LineServices | undefined
-  #door: Door | undefined
   /** Waits for lines alone; undefined if that for shared memory does. */
   readonly #own: Waiting | undefined
   readonly #waiting: Waiting | undefined
@@ -153,7 +126,6 @@ export class Lines implements Transport {
   readonly #blocked = new Set<Pair>()
   /** The pair from whose line `next` has read. It may hold more packets. */
   #latest: Pair | undefined
-  #offers = 0
   #polls = 0
   #isListening = false
   /** `Waiting` cannot tell this, because it still counts as asleep while it wakes its companion. */
@@ -177,6 +149,11 @@ export class Lines implements Transport {
       packet: (header, body) => this.#carried(header, body),
       lost: (peer, reason, isGarbled) => this.#cut(this.#pair(peer), reason, isGarbled),
     })
+    this.#offers = new Offers(options, {
+      carrier: this.#carrier,
+      prepare: (calls) => this.#prepare(calls),
+      connected: (peer, connected) => this.#connected(this.#pair(peer), connected),
+    })
   }
 
   get address(): string {
@@ -189,8 +166,9 @@ export class Lines implements Transport {
 
   /** Through a line, a payload follows its envelope only if the system takes all of it at once. */
   limits(peer: number): PacketLimits {
-    const { line, isOffered } = this.#pair(peer)
-    if (line?.input.isInUse !== true || this.#greetings === undefined) return { ...LIMITS, isProvisional: isOffered }
+    const { line } = this.#pair(peer)
+    if (line?.input.isInUse !== true || this.#greetings === undefined)
+      return { ...LIMITS, isProvisional: this.#offers.isMade(peer) }
     const room = line.output.isBlocked ? 0 : this.#greetings.sockets.room(line.fd)
     return { ...LIMITS, fragmentBytes: PIECE, followedBytes: Math.min(LIMITS.followedBytes, room) }
   }
@@ -199,7 +177,7 @@ export class Lines implements Transport {
     const pair = this.#pair(peer)
     if (this.#isClosed || pair.isGone || pair.send(header, body)) return
     this.#carrier.send(peer, header, body)
-    this.#passed(pair, header)
+    this.#offers.passed(peer, header)
   }
 
   /** The program may poll in a loop in which no microtask runs. So packets that wait for one leave now. */
@@ -263,7 +241,7 @@ export class Lines implements Transport {
       await new Promise((resolve) => setTimeout(resolve, PAUSE))
     }
     for (const { output } of lines) output.finish()
-    this.#door?.close()
+    this.#offers.close()
     for (const pair of this.#pairs) if (pair !== undefined) this.#hangUp(pair)
     this.#groupWatch?.close()
     if (this.#group !== -1) this.#greetings?.sockets.close(this.#group)
@@ -352,8 +330,10 @@ export class Lines implements Transport {
     }
     if (pair.isGone) return any
     if (input.fault !== undefined) this.#lose(pair, `its line is broken: ${input.fault}`, true)
-    else if (input.isClosed && !input.isInUse) this.#refuse(pair, 'the connection was closed')
-    else if (input.isClosed) {
+    else if (input.isClosed && !input.isInUse) {
+      this.#offers.refuse(pair.rank, 'the connection was closed')
+      this.#hangUp(pair)
+    } else if (input.isClosed) {
       this.#stopReading(pair)
       if (pair.isCut) this.#lose(pair, 'connection closed')
       else this.#fade(pair)
@@ -385,8 +365,7 @@ export class Lines implements Transport {
     const bytes = bodyBytes(header)
     if (header.kind === Kind.line) {
       const text = Buffer.from(body.bytes.subarray(body.offset, body.offset + bytes))
-      const isRight = header.flags === OFFER ? this.#offered(pair, text) : this.#refused(pair, text)
-      if (!isRight) this.#lose(pair, 'it broke the rules for lines', true)
+      if (!this.#offers.hear(header, text)) this.#lose(pair, 'it broke the rules for lines', true)
       return
     }
     if (pair.line !== undefined) this.#carrier.acknowledge(pair.rank)
@@ -397,7 +376,7 @@ export class Lines implements Transport {
     }
     if (ahead !== 0) return
     // An offer goes ahead of the answer to this packet.
-    if (!pair.isGone) this.#passed(pair, header)
+    this.#offers.passed(pair.rank, header)
     this.#deliver(pair, header, body)
     while (this.#deliverNext(pair));
     if (this.#isAsleep) this.#expect(pair)
@@ -408,89 +387,14 @@ export class Lines implements Transport {
     if (pair.isGone) return
     pair.isCut = true
     this.#read(pair)
-    const mayHaveMore = pair.giveUp !== undefined || pair.line?.input.isClosed === false
+    const mayHaveMore = this.#offers.isConnecting(pair.rank) || pair.line?.input.isClosed === false
     if (mayHaveMore && !isGarbled) this.#fade(pair)
     else this.#lose(pair, reason, isGarbled)
   }
 
-  /** A packet has gone through ZeroMQ. After some of them, the rank with the smaller number offers a line. */
-  #passed(pair: Pair, header: Header): void {
-    const { native, rank, bind, say } = this.#options
-    if (pair.isOffered || rank > pair.rank || typeof native === 'string') return
-    pair.untilOffer -= 1 + (header.kind === Kind.announce ? header.bytes : bodyBytes(header)) / PACKET_BYTES
-    if (pair.untilOffer > 0) return
-    pair.isOffered = true
-    const host = ipAddressOf(this.#carrier.address)
-    if (host === undefined) return
-    try {
-      const greetings = this.#prepare()
-      this.#door ??= new Door(greetings, host, portsOf(bind), (peer, connected) =>
-        this.#connected(this.#pair(peer), connected),
-      )
-      const text = writeOffer(this.#door.offer(pair.rank))
-      this.#say(pair, OFFER, text)
-      text.fill(0)
-    } catch (error) {
-      this.#hangUp(pair)
-      say(`no line to rank ${pair.rank}: ${String(error)}`)
-    }
-  }
-
-  /** Returns false if the peer has broken the rules. */
-  #offered(pair: Pair, text: Buffer): boolean {
-    const offer = readOffer(text)
-    text.fill(0)
-    if (offer === undefined || pair.isOffered || pair.rank > this.#options.rank) return false
-    pair.isOffered = true
-    void this.#accept(pair, offer)
-    return true
-  }
-
-  async #accept(pair: Pair, offer: Offer): Promise<void> {
-    try {
-      const host = ipAddressOf(await this.#options.locate(pair.rank))
-      if (host === undefined) throw new Error('its address is not known')
-      if (pair.isGone || this.#isClosed) return
-      pair.giveUp = greet(this.#prepare(), pair.rank, host, offer, (result) => {
-        pair.giveUp = undefined
-        if (typeof result === 'string') this.#refuse(pair, result)
-        else this.#connected(pair, result)
-      })
-    } catch (error) {
-      this.#refuse(pair, String(error))
-    } finally {
-      offer.secret.fill(0)
-    }
-  }
-
-  #refuse(pair: Pair, reason: string): void {
-    if (pair.isGone) return
-    this.#hangUp(pair)
-    this.#say(pair, REFUSAL, Buffer.from(reason))
-  }
-
-  /** Returns as `offered`. */
-  #refused(pair: Pair, reason: Buffer): boolean {
-    if (!pair.isOffered || pair.rank < this.#options.rank) return false
-    // If there is a line, the peer has found it broken, and so will this rank.
-    if (pair.line !== undefined) return true
-    this.#hangUp(pair)
-    this.#options.say(`no line to rank ${pair.rank}: ${reason.toString('utf8')}`)
-    return true
-  }
-
-  /** Says something about a line through ZeroMQ. */
-  #say(pair: Pair, flags: number, body: Uint8Array): void {
-    const { job, rank } = this.#options
-    const fields = { kind: Kind.line, job, source: rank, flags, bytes: body.byteLength }
-    this.#carrier.send(pair.rank, Object.assign(new Header(), fields), body)
-  }
-
-  /** Counts another offer, and makes what the first line needs. Throws if there were too many, or if the system refuses something. */
-  #prepare(): GreetingServices {
-    const { native, rank, job, isEncrypted, lease } = this.#options
-    if (typeof native === 'string') throw new Error(native)
-    if (++this.#offers > MOST_LINES) throw new Error(`rank ${rank} has had ${MOST_LINES} offers already`)
+  /** Makes what the first line needs. Throws if the system refuses something. */
+  #prepare(native: Native): GreetingServices {
+    const { rank, job, isEncrypted, lease } = this.#options
     if (this.#greetings === undefined) {
       native.keepFreedMemory()
       const sockets = new Sockets(native, keepalive(lease))
@@ -502,14 +406,14 @@ export class Lines implements Transport {
     return this.#greetings
   }
 
-  /** This rank has greeted the peer, or the peer has greeted this rank, which answers with an empty record. */
-  #connected(pair: Pair, { fd, sealer, opener }: Connected): void {
+  /** Makes a line of a connection. A rank that was greeted answers with an empty record. Returns false if there can be no line. */
+  #connected(pair: Pair, { fd, sealer, opener }: Connected): boolean {
     const { rank } = pair
     const [services, greetings] = [this.#services, this.#greetings]
-    if (services === undefined || greetings === undefined) return
+    if (services === undefined || greetings === undefined) return false
     if (pair.isGone || !greetings.sockets.join(this.#group, fd, rank)) {
       greetings.sockets.close(fd)
-      return
+      return false
     }
     greetings.sockets.connected(fd)
     const output = new LineOutput(fd, sealer, services, (header, body) => this.#carrier.send(rank, header, body))
@@ -521,11 +425,12 @@ export class Lines implements Transport {
       output.answer()
     }
     this.#reading.add(pair)
-    if (this.#reading.size > 1) return
+    if (this.#reading.size > 1) return true
     this.#groupWatch ??= greetings.native.watch(this.#group, () => this.#waiting?.woken())
     this.#groupWatch.stop()
     this.#waiting?.accompany(this.#companion)
     if (this.#isListening) this.#own?.listen(true)
+    return true
   }
 
   readonly #companion: Companion = {
@@ -563,9 +468,7 @@ export class Lines implements Transport {
   }
 
   #hangUp(pair: Pair): void {
-    pair.giveUp?.()
-    pair.giveUp = undefined
-    this.#door?.withdraw(pair.rank)
+    this.#offers.end(pair.rank)
     this.#blocked.delete(pair)
     if (this.#latest === pair) this.#latest = undefined
     if (pair.line === undefined) return
