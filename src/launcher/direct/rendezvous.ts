@@ -27,7 +27,7 @@ import { askSlurm } from '../remote/starters.ts'
 export interface CoordinatorAddress {
   /** Any of them may lead there. */
   readonly endpoints: readonly string[]
-  /** To be tried if none of those answers. They have the other version of IP, because rank 0 may know itself by only one. */
+  /** To be tried if none of those answers. Rank 0 may know itself by fewer addresses than the others, or have one that they do not reach. */
   readonly fallback?: readonly string[]
   /** Its public key; `none`: the user wants no encryption. */
   readonly key: string
@@ -61,6 +61,9 @@ export async function createRendezvous(
   return [place as RankPlace, { ...atAddress(meeting, identity), job: identity }]
 }
 
+/** So many addresses of rank 0 are tried after the first one. Each takes descriptors. */
+const MOST_FURTHER = 7
+
 /** All ranks know the address of rank 0 and a secret. With `job` in the keys, two jobs that take the same port never mix. */
 function atAddress(meeting: AddressMeeting, job: string): Rendezvous {
   const { host, port, ports = 1, isWide, secret } = meeting
@@ -84,8 +87,7 @@ function atAddress(meeting: AddressMeeting, job: string): Rendezvous {
       const [address = host, ...further] = await addressesOf(meeting).catch((error: unknown) => {
         throw (error as NodeJS.ErrnoException).syscall === 'getaddrinfo' ? new UnknownHost(host, error) : error
       })
-      const other = further.find((each) => isIPv6(each) !== isIPv6(address))
-      const fallback = other === undefined ? [] : endpointsAt(other)
+      const fallback = further.slice(0, MOST_FURTHER).flatMap(endpointsAt)
       return { endpoints: endpointsAt(address), fallback, key: keys === 'none' ? keys : keys.publicKey }
     },
   }

@@ -41,6 +41,15 @@ describe('the address where ranks meet', () => {
     expect(await localAddressTowards('first')).to.equal('127.0.0.1')
   })
 
+  it('is the first one of its name, or else any other', async () => {
+    play(['172.17.0.1', FOUR, SIX], [])
+    const { endpoints, fallback } = await (await meet()).find()
+    expect([endpoints, fallback]).to.deep.equal([
+      ['tcp://172.17.0.1:5000'],
+      [`tcp://${FOUR}:5000`, `tcp://[${SIX}]:5000`],
+    ])
+  })
+
   it('is named if neither a name server nor Slurm knows it', async () => {
     const unknown = Object.assign(new Error('getaddrinfo'), { syscall: 'getaddrinfo', code: 'ENOTFOUND' })
     mock.method(dns, 'lookup', () => Promise.reject(unknown))
