@@ -305,9 +305,12 @@ async function approach(
       obstacle = undefined
       log.debug({ endpoints: found.endpoints }, 'looking for rank 0')
       const { endpoints, fallback = [], key } = found
-      let member = await tryEndpoints(endpoints, key, over, lease, place, rendezvous)
-      if (fallback.length > 0 && !isOver) member ??= await tryEndpoints(fallback, key, over, lease, place, rendezvous)
-      if (member === undefined) throw new Error(`it does not answer at ${[...endpoints, ...fallback].join(', ')}`)
+      const all = [...endpoints, ...fallback]
+      const routes = await routesTo(all)
+      const present = (via: string): Registrant => introduce(place, rendezvous, via, routes)
+      let member = await tryEndpoints(endpoints, key, over, lease, place, present)
+      if (fallback.length > 0 && !isOver) member ??= await tryEndpoints(fallback, key, over, lease, place, present)
+      if (member === undefined) throw new Error(`it does not answer at ${all.join(', ')}`)
       clearTimeout(limit)
       return member
     } catch (error) {
@@ -331,7 +334,7 @@ async function tryEndpoints(
   over: Promise<undefined>,
   lease: number,
   place: RankPlace,
-  rendezvous: Rendezvous,
+  present: (via: string) => Registrant,
 ): Promise<Member | undefined> {
   const connections: LauncherConnection[] = []
   let chosen: LauncherConnection | undefined
@@ -350,7 +353,7 @@ async function tryEndpoints(
       broken: (how) => (isMember ? lost(place, how) : broken(how)),
     })
     connections.push(connection)
-    connection.send({ type: 'register', ...(await introduce(place, rendezvous, endpoint)) })
+    connection.send({ type: 'register', ...present(endpoint) })
     const { message } = await Promise.race([connection.receive(), failed])
     if (message.type === 'refused') throw new CoordinatorRefusal(message.reason)
     if (message.type === 'goodbye') throw new OtherJob('another job meets there; give each job its own ZMPI_RENDEZVOUS')
@@ -375,9 +378,24 @@ async function tryEndpoints(
 
 const instance = randomBytes(16).toString('hex')
 
-async function introduce(place: RankPlace, { token = '', job }: Rendezvous, via: string): Promise<Registrant> {
-  const host = hostOf(via)
-  const towards = host === '' ? '' : await localAddressTowards(host)
+/** For the host of each endpoint to which a route leads, the address of this host on that route. */
+async function routesTo(endpoints: readonly string[]): Promise<Record<string, string>> {
+  const routes: Record<string, string> = {}
+  for (const host of new Set(endpoints.map(hostOf))) {
+    const own = host === '' ? '' : await localAddressTowards(host).catch(() => undefined)
+    if (own !== undefined) routes[host] = own
+  }
+  return routes
+}
+
+function introduce(
+  place: RankPlace,
+  { token = '', job }: Rendezvous,
+  via: string,
+  routes: Readonly<Record<string, string>>,
+): Registrant {
+  const towards = routes[hostOf(via)]
+  if (towards === undefined) throw new Error(`no route leads to ${via}`)
   return {
     protocol: PROTOCOL,
     version,
@@ -390,6 +408,7 @@ async function introduce(place: RankPlace, { token = '', job }: Rendezvous, via:
     via,
     address: wanted === undefined ? towards : addressOn(wanted),
     isChosen: wanted !== undefined,
+    routes,
     algorithms: process.env['ZMPI_ALGORITHM'],
   }
 }

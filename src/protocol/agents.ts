@@ -111,6 +111,8 @@ export interface Registrant {
   /** The address of the proxy on that way, or on the network that its user has chosen. */
   readonly address: string
   readonly isChosen: boolean
+  /** For each address of the coordinator to which the proxy has a route, its own address on that route. */
+  readonly routes?: Readonly<Record<string, string>>
   /** Its `ZMPI_ALGORITHM`. */
   readonly algorithms?: string | undefined
 }

@@ -1,4 +1,5 @@
 /** Hosts with several addresses, of both versions of IP. */
+import { join } from 'node:path'
 import { expect } from 'chai'
 import { anyPort, hostOf } from '../../src/launcher/remote/addresses.ts'
 import { Hub } from '../../src/transport/zeromq/sockets.ts'
@@ -37,6 +38,30 @@ describeRig('hosts with several addresses', (rig) => {
       expect(job.stdout.match(/sum 3$/gm)).to.have.length(3)
       expect(await rig.hosts.leftovers()).to.deep.equal([])
     })
+
+  /** Starts two ranks on each host without zmpirun. Resolves with the addresses at which those of h2 and h3 listen. */
+  async function meetByFile(): Promise<Set<string>> {
+    const settings = [`ZMPI_RENDEZVOUS=${join(rig.hosts.directory, 'meeting')}`, 'ZMPI_SIZE=6', 'ZMPI_START_TIMEOUT=60']
+    const ranks = [1, 1, 2, 2, 3, 3].map((host, rank) => {
+      const command = ['env', ...settings, `JOB_COMPLETION_INDEX=${rank}`, process.execPath, program('until.mjs')]
+      return rig.command(['ssh', ...rig.hosts.sshArguments.split(' '), `h${host}`, ...command])
+    })
+    for (const rank of ranks) await rank.until('met', 1)
+    const doors = [2, 3].flatMap((host) => rig.hosts.listening(host))
+    for (const { child } of ranks) child.stdin?.end('go\n')
+    for (const rank of ranks) expect(await rank.ended, rank.stderr).to.equal(0)
+    return new Set(doors.map((door) => door.replace(/:\d+$/, '')))
+  }
+
+  it('take the first network of rank 0 under other launchers, whichever answers first', async () => {
+    expect(await meetByFile()).to.deep.equal(new Set([2, 3].map((host) => rig.hosts.address(host))))
+  })
+
+  it('all take its second network if one of them does not reach the first', async () => {
+    rig.hosts.lose(2, 1)
+    const addresses = await meetByFile().finally(() => rig.hosts.deliver(2, 1))
+    expect(addresses).to.deep.equal(new Set([2, 3].map((host) => rig.hosts.secondAddress(host))))
+  })
 
   it('are named when one host does not reach the other', async () => {
     rig.hosts.lose(3, 2)

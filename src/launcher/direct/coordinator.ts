@@ -148,7 +148,7 @@ export class Coordinator {
 
   async #runJob(): Promise<number> {
     const { size, lease, killGrace, transport, logLevel } = this.#options
-    const placements = this.#registration.placements()
+    const placements = this.#registration.placements(this.#listeners.map(({ endpoint }) => hostOf(endpoint)))
     const unified = unifyAlgorithms(placements.map(({ registrant }) => registrant.algorithms))
     if (unified !== undefined) process.stderr.write(`zmpi: warning: ${unified.warning}\n`)
     const sharing = await this.#sharing.share(transport === 'zmq' ? [] : placements)
@@ -399,12 +399,14 @@ async function listenAtFirst(
 }
 
 function isRegistrant(value: { readonly [K in keyof Registrant]?: unknown }): value is Registrant {
-  const { protocol, version: theirs, rank, size, instance, token, pid, host, via, address } = value
+  const { protocol, version: theirs, rank, size, instance, token, pid, host, via, address, routes } = value
   const isHost = typeof host === 'object' && host !== null && 'name' in host && 'id' in host
   return (
     [protocol, rank, size, pid].every((number) => Number.isSafeInteger(number)) &&
     isHost &&
-    [theirs, instance, token, via, address, host.name, host.id].every((text) => typeof text === 'string')
+    [theirs, instance, token, via, address, host.name, host.id, ...Object.values(routes ?? {})].every(
+      (text) => typeof text === 'string',
+    )
   )
 }
 
@@ -454,24 +456,26 @@ export class Registration {
     return Array.from({ length: this.#size }, (_, rank) => rank).filter((rank) => !this.#registrants.has(rank))
   }
 
-  /** When all have come, index: rank. */
-  placements(): RankPlacement[] {
+  /** When all have come, index: rank. @param own the addresses at which the coordinator listens, the preferred one first */
+  placements(own: readonly string[] = []): RankPlacement[] {
     const registrants = [...this.#registrants.values()].toSorted((one, other) => one.rank - other.rank)
     const hosts = new Map<string, number[]>()
     for (const { host, rank } of registrants) hosts.getOrInsert(host.id, []).push(rank)
     const home = registrants[0]?.host.id
     // The neighbours of the coordinator may have come by any of its addresses; the others by one that leads to it.
-    const outside = registrants.find(({ host }) => host.id !== home)
+    const outside = registrants.filter(({ host }) => host.id !== home).map(({ via }) => hostOf(via))
+    // A rank that has come by a later address may lack the networks before it. So all ranks take the last network in use.
+    const common = own.findLast((address) => outside.includes(address)) ?? outside[0]
     return registrants.map((registrant) => {
       const neighbours = hosts.get(registrant.host.id) ?? []
-      const isAtHome = registrant.host.id === home && !registrant.isChosen
-      const address = isAtHome ? hostOf(outside?.via ?? '') : registrant.address
+      const shared = registrant.host.id === home ? common : registrant.routes?.[common ?? '']
+      const address = registrant.isChosen ? registrant.address : (shared ?? registrant.address)
       return {
         registrant,
         neighbours,
         localRank: neighbours.indexOf(registrant.rank),
         // Containers of one machine are several hosts, although they have met at a socket without an address.
-        address: outside === undefined ? undefined : address || '127.0.0.1',
+        address: common === undefined ? undefined : address || '127.0.0.1',
       }
     })
   }

@@ -18,9 +18,11 @@ import {
   addressesOfHost,
   anyPort,
   everyAddress,
+  hostOf,
   onNetworks,
   onThisHost,
   outsideInterfaces,
+  portOf,
 } from '../remote/addresses.ts'
 import { askSlurm } from '../remote/starters.ts'
 
@@ -119,6 +121,33 @@ async function addressesOf({ host, isSlurmNode }: AddressMeeting): Promise<reado
   return Promise.any([known, asked]).catch(() => known)
 }
 
+/** Milliseconds for which a network may be silent before a later one is chosen. */
+const SILENCE = 500
+
+/**
+ * Prefers the first endpoint that accepts a connection, because a rank then listens in that network. If the quickest answer decided, the
+ * ranks would be in different networks by chance.
+ */
+async function chooseNetwork({ endpoints, key }: CoordinatorAddress): Promise<CoordinatorAddress> {
+  if (endpoints.length === 1) return { endpoints, key }
+  const probes = endpoints.map((endpoint) => {
+    const socket = connect(portOf(endpoint), hostOf(endpoint)).on('error', () => {})
+    const isAccepted = new Promise<boolean>((resolve) =>
+      socket.on('connect', () => resolve(true)).on('close', () => resolve(false)),
+    )
+    return { endpoint, socket, isAccepted }
+  })
+  const over = pause(SILENCE).then(() => false)
+  try {
+    for (const { endpoint, isAccepted } of probes)
+      if (await Promise.race([isAccepted, over]))
+        return { endpoints: [endpoint], fallback: endpoints.filter((other) => other !== endpoint), key }
+    return { endpoints, key }
+  } finally {
+    for (const { socket } of probes) socket.destroy()
+  }
+}
+
 const EVERYBODY_ELSE = 0o077
 
 /** A file that only this user can read holds the coordinator's address and key. It exists until all ranks have registered. */
@@ -147,7 +176,7 @@ function inFile({ path, isLocal }: Meeting & { readonly kind: 'file' }, wanted: 
       const fd = openSync(path, constants.O_RDONLY | constants.O_NOFOLLOW)
       try {
         if (!isPrivate(fd)) throw new Error(`${path} belongs to somebody else`)
-        return JSON.parse(readFileSync(fd, 'utf8')) as CoordinatorAddress
+        return chooseNetwork(JSON.parse(readFileSync(fd, 'utf8')) as CoordinatorAddress)
       } finally {
         closeSync(fd)
       }
@@ -272,7 +301,7 @@ async function throughStore(
       return { addresses: addresses.map((each) => [each]), keys: createKeys() }
     },
     open: (shown) => put(KEY, Buffer.from(jsonOf(shown)).toString('base64url')),
-    find: () => (address ??= look()),
+    find: async () => chooseNetwork(await (address ??= look())),
     token,
     confirms: async (rank, theirs) => (await get(`zmpi-rank-${rank}`)) === hashOf(theirs),
     async close() {
