@@ -19,7 +19,7 @@ import { warningOfOtherSystem } from '../transport/native.ts'
 import { createSegment } from '../transport/shared-memory/segment.ts'
 import { StateLock } from './claims.ts'
 import { Coordinator } from './direct/coordinator.ts'
-import { UnknownHost, createRendezvous, type CoordinatorAddress, type Rendezvous } from './direct/rendezvous.ts'
+import { UnknownPlace, createRendezvous, type CoordinatorAddress, type Rendezvous } from './direct/rendezvous.ts'
 import { schedulerOf } from './hosts.ts'
 import { ControlChannel } from './local-agent.ts'
 import { readDefaults, secondsOf } from './options.ts'
@@ -220,7 +220,7 @@ function lost(place: RankPlace, how: string): void {
 async function serve(engine: Engine): Promise<void> {
   const patience = secondsOf('ZMPI_START_TIMEOUT', environment, engine.patience)
   const { transport, lease, killGrace } = readDefaults(environment)
-  if (wanted !== undefined) addressOn(wanted)
+  if (wanted !== undefined) addressOn(wanted, undefined, 'ZMPI_INTERFACE')
   const [place, rendezvous] = await createRendezvous(engine, wanted)
   if (engine.place === undefined) rank.tell({ type: 'place', ...place })
   const logLevel = environment['ZMPI_LOG_LEVEL'] ?? 'warn'
@@ -260,7 +260,7 @@ function giveNotice({ rank: own }: RankPlace, patience: number): () => void {
   const wait = (delay: number): void => {
     timer = setWaitLimit(() => {
       waited += delay
-      const first = obstacle instanceof UnknownHost ? `rank 0: ${obstacle.message}` : 'rank 0'
+      const first = obstacle instanceof UnknownPlace ? `rank 0: ${obstacle.message}` : 'rank 0'
       const others = own === 0 ? coordinator?.missing : first
       const time = `${waited / 1000} s`
       const limit = `the limit is ${patience} s (ZMPI_START_TIMEOUT)`
@@ -283,7 +283,7 @@ class CoordinatorRefusal extends Error {}
 /** The coordinator of another job was found. That of this job may still come. */
 class OtherJob extends Error {}
 
-const isKnownCause = (error: unknown): boolean => error instanceof UnknownHost || error instanceof OtherJob
+const isKnownCause = (error: unknown): boolean => error instanceof UnknownPlace || error instanceof OtherJob
 
 /** Tries all endpoints of the coordinator until one answers. Rejects if the coordinator refuses, or is not found in time. */
 async function approach(

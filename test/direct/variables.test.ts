@@ -287,6 +287,23 @@ describe('ranks that know each other by variables @more', function () {
     rmSync(above, { recursive: true })
   })
 
+  it('are told if they do not see the file where they meet, or lack the interface that was named', async () => {
+    const variables = {
+      JOB_COMPLETION_INDEX: '1',
+      ZMPI_SIZE: '2',
+      ZMPI_START_TIMEOUT: '3',
+      ZMPI_RENDEZVOUS: '/no/such/file',
+    }
+    const [alone, unconnected] = await asRanks(2, RING, (index) => ({
+      ...variables,
+      ZMPI_INTERFACE: index === 0 ? '' : 'ib7',
+    }))
+    expect(alone?.stderr)
+      .to.match(/there is no file \/no\/such\/file.* all hosts must share/)
+      .and.not.include('firewall')
+    expect(unconnected?.stderr).to.include('there is no ZMPI_INTERFACE ib7; there are ')
+  })
+
   it('are told what to check in Kubernetes if they do not meet', async () => {
     // No name server is asked for a name with so long a part.
     const unknown = `${'x'.repeat(64)}.ring.default.svc.cluster.local`

@@ -87,7 +87,7 @@ function atAddress(meeting: AddressMeeting, job: string): Rendezvous {
     },
     async find() {
       const [address = host, ...further] = await addressesOf(meeting).catch((error: unknown) => {
-        throw (error as NodeJS.ErrnoException).syscall === 'getaddrinfo' ? new UnknownHost(host, error) : error
+        throw (error as NodeJS.ErrnoException).syscall === 'getaddrinfo' ? unknownHost(host, error) : error
       })
       const fallback = further.slice(0, MOST_FURTHER).flatMap(endpointsAt)
       return { endpoints: endpointsAt(address), fallback, key: keys === 'none' ? keys : keys.publicKey }
@@ -95,16 +95,19 @@ function atAddress(meeting: AddressMeeting, job: string): Rendezvous {
   }
 }
 
+/** The place where the ranks meet is not there, or not yet. The message says what to check. */
+export class UnknownPlace extends Error {}
+
 /** No name server knows the host of rank 0, or none has answered. */
-export class UnknownHost extends Error {
-  constructor(host: string, cause: unknown) {
-    const [, service] = /^[^.]+\.([^.]+)\.[^.]+\.svc\./.exec(host) ?? []
-    const remedy =
-      service === undefined
-        ? 'check that name, or give the address of that host: ZMPI_RENDEZVOUS=address:port'
-        : `Kubernetes makes that name when the pod of rank 0 has started, if a headless Service called ${service} selects the pod`
-    super(`the name ${host} is not known (${(cause as NodeJS.ErrnoException).code}); ${remedy}`, { cause })
-  }
+function unknownHost(host: string, cause: unknown): UnknownPlace {
+  const [, service] = /^[^.]+\.([^.]+)\.[^.]+\.svc\./.exec(host) ?? []
+  const remedy =
+    service === undefined
+      ? 'check that name, or give the address of that host: ZMPI_RENDEZVOUS=address:port'
+      : `Kubernetes makes that name when the pod of rank 0 has started, if a headless Service called ${service} selects the pod`
+  return new UnknownPlace(`the name ${host} is not known (${(cause as NodeJS.ErrnoException).code}); ${remedy}`, {
+    cause,
+  })
 }
 
 /** Milliseconds for name servers, before somebody else is asked. */
@@ -173,7 +176,7 @@ function inFile({ path, isLocal }: Meeting & { readonly kind: 'file' }, wanted: 
     },
     async find() {
       refreshDirectoryOf(path)
-      const fd = openSync(path, constants.O_RDONLY | constants.O_NOFOLLOW)
+      const fd = openMeetingFile(path, isLocal)
       try {
         if (!isPrivate(fd)) throw new Error(`${path} belongs to somebody else`)
         return chooseNetwork(JSON.parse(readFileSync(fd, 'utf8')) as CoordinatorAddress)
@@ -184,6 +187,16 @@ function inFile({ path, isLocal }: Meeting & { readonly kind: 'file' }, wanted: 
     async close() {
       reaper?.close()
     },
+  }
+}
+
+function openMeetingFile(path: string, isLocal: boolean): number {
+  try {
+    return openSync(path, constants.O_RDONLY | constants.O_NOFOLLOW)
+  } catch (cause) {
+    if (isLocal || (cause as NodeJS.ErrnoException).code !== 'ENOENT') throw cause
+    const remedy = 'all hosts must share its directory, and rank 0 must have started (see what it printed)'
+    throw new UnknownPlace(`there is no file ${path}; ${remedy}`, { cause })
   }
 }
 

@@ -22,14 +22,18 @@ function isLinkLocal(address: string): boolean {
   return address.toLowerCase().startsWith('fe80:')
 }
 
-/** The address of the interface, or within the subnet, that `--interface` names. Throws if there is none. */
-export function addressOn(wanted: string, interfaces: Interfaces = networkInterfaces()): string {
+/** The address of the interface, or within the subnet, that the user has named by this option. Throws if there is none. */
+export function addressOn(
+  wanted: string,
+  interfaces: Interfaces = networkInterfaces(),
+  option = '--interface',
+): string {
   const named = interfaces[wanted]?.toSorted(
     (one, other) =>
       one.family.localeCompare(other.family) || Number(isLinkLocal(one.address)) - Number(isLinkLocal(other.address)),
   )
   const [address] = named ?? (wanted.includes('/') ? withinSubnet(wanted, interfaces) : [])
-  if (address === undefined) throw new Error(`there is no --interface ${wanted}; there are ${describe(interfaces)}`)
+  if (address === undefined) throw new Error(`there is no ${option} ${wanted}; there are ${describe(interfaces)}`)
   return address.address
 }
 

@@ -46,7 +46,7 @@ describe('the file where ranks meet', () => {
         throw missing
       },
     })
-    expect(await rendezvous.find().catch((error: unknown) => error)).to.have.property('code', 'ENOENT')
+    expect(await rendezvous.find().catch((error: unknown) => error)).to.have.nested.property('cause.code', 'ENOENT')
     await rendezvous.open?.(ADDRESS)
     expect(await rendezvous.find()).to.deep.equal(ADDRESS)
   })
