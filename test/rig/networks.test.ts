@@ -1,9 +1,10 @@
 /** Hosts with several addresses, of both versions of IP. */
+import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect } from 'chai'
 import { anyPort, hostOf } from '../../src/launcher/remote/addresses.ts'
 import { Hub } from '../../src/transport/zeromq/sockets.ts'
-import { describeRig, program } from './rig.ts'
+import { describeRig, program, zmpirun } from './rig.ts'
 
 describeRig('hosts with several addresses', (rig) => {
   const cases: [string, () => string[], (host: number) => string][] = [
@@ -37,6 +38,35 @@ describeRig('hosts with several addresses', (rig) => {
       expect(await job.ended, job.stderr).to.equal(0)
       expect(job.stdout.match(/sum 3$/gm)).to.have.length(3)
       expect(await rig.hosts.leftovers()).to.deep.equal([])
+    })
+
+  for (const [option, address] of [
+    ['-4', (host: number): string => rig.hosts.address(host)],
+    ['-6', (host: number): string => `[${rig.hosts.address6(host)}]`],
+  ] as const)
+    it(`talk over the version of IP that ssh ${option} takes, if their names have both`, async () => {
+      const { directory, sshArguments } = rig.hosts
+      const file = join(directory, 'both-versions')
+      const lines = [1, 2].map(
+        (host) => `${rig.hosts.address(host)} both${host}\n${rig.hosts.address6(host)} both${host}\n`,
+      )
+      writeFileSync(file, lines.join(''))
+      const named = ['unshare', '--mount', 'sh', '-c', 'mount --bind "$0" /etc/hosts && exec "$@"', file]
+      const words = [
+        '-H',
+        'both1,both2',
+        '--ssh-args',
+        `${option} -i ${directory}/id ${sshArguments}`,
+        program('until.mjs'),
+      ]
+      // Node prefers the other version.
+      const order = `--dns-result-order=${option === '-4' ? 'ipv6first' : 'ipv4first'}`
+      const job = rig.command([...named, ...zmpirun(...words).toSpliced(1, 0, order)], { RESOLV_MULTI: 'on' })
+      await job.until('met', 2)
+      const [door] = rig.hosts.listening(2)
+      job.child.stdin?.end('go\n')
+      expect(await job.ended, job.stderr).to.equal(0)
+      expect(door?.replace(/:\d+$/, '')).to.equal(address(2))
     })
 
   /** Starts two ranks on each host without zmpirun. Resolves with the addresses at which those of h2 and h3 listen. */

@@ -4,7 +4,7 @@
  */
 import { randomUUID } from 'node:crypto'
 import { closeSync, fstatSync, openSync, rmSync, writeFileSync } from 'node:fs'
-import type { Socket } from 'node:net'
+import { isIPv6, type Socket } from 'node:net'
 import { dirname, join, resolve as resolvePath } from 'node:path'
 import { readOr } from '../../errors.ts'
 import type { Symlink } from '../../protocol/agents.ts'
@@ -19,6 +19,7 @@ import { describeEnd } from '../report.ts'
 import { quoteForShell } from '../../text.ts'
 import { within } from '../../wait-limits.ts'
 import { AGENT_SCRIPT, outputOf, spawnStarter } from '../spawn.ts'
+import { addressesOfHost } from './addresses.ts'
 import { otherSpellings } from './symlinks.ts'
 
 export interface Starter {
@@ -73,8 +74,7 @@ export function createStarter(
       const words = splitWords(sshArguments, '--ssh-args')
       return {
         command: ([host]) => sshCommand(ssh, words, host as Host, program),
-        // The name may be an alias in ssh's configuration.
-        realName: (host) => ask([...sshWords(ssh, words, host), '-G', '--', host.name], /^hostname (\S+)$/m, host.name),
+        realName: (host) => askSsh(sshWords(ssh, words, host), host.name),
         login: (host) => [ssh, ...words, nameOf(host)],
         isPassing: ({ code }, lines) => isPassing(code, lines.join('\n')),
         otherWay: WITHOUT_SSH[schedulerOf(environment) ?? ''],
@@ -278,6 +278,15 @@ async function ask(command: readonly string[], pattern: RegExp, otherwise: strin
 /** The address of a node, whose name nobody but Slurm may know. */
 export function askSlurm(node: string): Promise<string> {
   return ask(['scontrol', '--oneliner', 'show', 'node', node], / NodeAddr=(\S+)/, node)
+}
+
+/** Where ssh goes for a name. Its configuration may make that an alias, and may allow only one version of IP. */
+async function askSsh(command: readonly string[], name: string): Promise<string> {
+  const settings = await ask([...command, '-G', '--', name], /(.*)/s, '')
+  const [, real = name] = /^hostname (\S+)$/m.exec(settings) ?? []
+  const [, family] = /^addressfamily (inet6?)$/m.exec(settings) ?? []
+  const addresses = family === undefined ? [] : await addressesOfHost(real).catch(() => [])
+  return addresses.find((address) => isIPv6(address) === (family === 'inet6')) ?? real
 }
 
 const CONNECT_TIMEOUT = 10
