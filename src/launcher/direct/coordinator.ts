@@ -456,7 +456,10 @@ export class Registration {
     return Array.from({ length: this.#size }, (_, rank) => rank).filter((rank) => !this.#registrants.has(rank))
   }
 
-  /** When all have come, index: rank. @param own the addresses at which the coordinator listens, the preferred one first */
+  /**
+   * When all have come, index: rank.
+   * @param own the addresses at which the coordinator listens, the preferred one first
+   */
   placements(own: readonly string[] = []): RankPlacement[] {
     const registrants = [...this.#registrants.values()].toSorted((one, other) => one.rank - other.rank)
     const hosts = new Map<string, number[]>()

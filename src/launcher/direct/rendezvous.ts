@@ -10,7 +10,7 @@ import { createInterface } from 'node:readline'
 import type { AddressMeeting, Engine, Meeting, PmiPort, RankPlace, Secret } from '../../bootstrap/engine.ts'
 import { refreshDirectoryOf } from '../../directories.ts'
 import { withErrorName } from '../../errors.ts'
-import { jsonOf, pause } from '../../globals.ts'
+import { jsonOf, nextTurn, pause } from '../../globals.ts'
 import type { Protection } from '../../transport/zeromq/keys.ts'
 import { createKeys } from '../../transport/zeromq/sockets.ts'
 import { Reaper } from '../reaper.ts'
@@ -140,7 +140,10 @@ async function chooseNetwork({ endpoints, key }: CoordinatorAddress): Promise<Co
     )
     return { endpoint, socket, isAccepted }
   })
-  const over = pause(SILENCE).then(() => false)
+  // On a busy machine, the timer may run before Node learns of a connection.
+  const over = pause(SILENCE)
+    .then(nextTurn)
+    .then(() => false)
   try {
     for (const { endpoint, isAccepted } of probes)
       if (await Promise.race([isAccepted, over]))

@@ -72,8 +72,8 @@ export async function localAddressTowards(host: string): Promise<string> {
 }
 
 /**
- * The addresses of a host, the preferred one first. Link-local ones are left out, and rejects if there are no others. They may come first,
- * as for a machine's own name on Fedora.
+ * The addresses of a host, the preferred one first. Leaves out link-local ones, which nss-myhostname puts first for a machine's own name.
+ * Rejects if the host has no other.
  */
 export async function addressesOfHost(host: string): Promise<readonly [string, ...string[]]> {
   const all = (await dns.lookup(host, { all: true })).map(({ address }) => address)

@@ -32,7 +32,7 @@ describe('the address where ranks meet', () => {
     syncBuiltinESMExports()
   })
 
-  // nss-myhostname answers so for the host's own name, as on Fedora.
+  // nss-myhostname answers so for the host's own name.
   it('is no link-local address, although that comes first', async () => {
     play([LINK_LOCAL, FOUR], [LINK_LOCAL, FOUR])
     expect(await bindings()).to.deep.equal([`tcp://${FOUR}:5000`])
