@@ -33,6 +33,16 @@ describeSlurm('three hosts, without zmpirun', (rig) => {
       expect(await rig.hosts.leftovers()).to.deep.equal([])
     })
 
+  it('take the first network of rank 0 under PMI, whichever answers first', async () => {
+    const job = rig.command(['srun', '-Q', '--mpi=pmi2', ...THREE, NODE, program('until.mjs')])
+    await job.until('met', 6)
+    const doors = [2, 3].flatMap((host) => rig.hosts.doors(host))
+    job.child.stdin?.end('go\n')
+    expect(await job.ended, job.stderr).to.equal(0)
+    const addresses = doors.flatMap((door) => /^tcp (.*):\d+$/.exec(door)?.[1] ?? [])
+    expect(new Set(addresses)).to.deep.equal(new Set([2, 3].map((host) => rig.hosts.address(host))))
+  })
+
   it('report the error of rank 0, although srun kills it when another rank has ended', async () => {
     const srun = ['srun', '-Q', '--mpi=pmi2', '--kill-on-bad-exit', ...THREE]
     const job = rig.command([...srun, NODE, directProgram('throws.mjs'), 'busy', '0'])

@@ -67,6 +67,17 @@ describe('ranks that register', () => {
     ])
   })
 
+  it('all take the last network by which one of them has come, if they have a route to it', () => {
+    const registration = registered(
+      registrant(0, 'h1'),
+      registrant(1, 'h2', { routes: { '10.0.0.1': '10.0.0.2', '10.9.0.1': '10.9.0.2' } }),
+      registrant(2, 'h3', { via: 'tcp://10.9.0.1:4001', address: '10.9.0.3', routes: { '10.9.0.1': '10.9.0.3' } }),
+      registrant(3, 'h4', { routes: { '10.0.0.1': '10.0.0.4' } }),
+    )
+    const addresses = registration.placements(['10.0.0.1', '10.9.0.1', '172.17.0.1']).map(({ address }) => address)
+    expect(addresses).to.deep.equal(['10.9.0.1', '10.9.0.2', '10.9.0.3', '10.0.0.4'])
+  })
+
   for (const [what, stranger, reason] of [
     ['another version', registrant(1, 'h2', { version: '0.0.1' }), /^it has zmpi 0\.0\.1, rank 0 has zmpi/],
     ['a job of another size', registrant(1, 'h2', { size: 5 }), /^it is rank 1 of 5, but rank 0 is one of 4$/],
