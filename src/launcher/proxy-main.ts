@@ -303,13 +303,14 @@ async function approach(
       const found = await Promise.race([rendezvous.find(), over])
       if (found === undefined) throw new Error('not all ranks have come')
       obstacle = undefined
-      log.debug({ endpoints: found.endpoints }, 'looking for rank 0')
       const { endpoints, fallback = [], key } = found
+      log.debug({ endpoints, fallback }, 'looking for rank 0')
       const all = [...endpoints, ...fallback]
       const routes = await routesTo(all)
-      const present = (via: string): Registrant => introduce(place, rendezvous, via, routes)
-      let member = await tryEndpoints(endpoints, key, over, lease, place, present)
-      if (fallback.length > 0 && !isOver) member ??= await tryEndpoints(fallback, key, over, lease, place, present)
+      const registrantVia = (via: string): Registrant => introduce(place, rendezvous, via, routes)
+      let member = await tryEndpoints(endpoints, key, over, lease, place, registrantVia)
+      if (fallback.length > 0 && !isOver)
+        member ??= await tryEndpoints(fallback, key, over, lease, place, registrantVia)
       if (member === undefined) throw new Error(`it does not answer at ${all.join(', ')}`)
       clearTimeout(limit)
       return member
@@ -334,7 +335,7 @@ async function tryEndpoints(
   over: Promise<undefined>,
   lease: number,
   place: RankPlace,
-  present: (via: string) => Registrant,
+  registrantVia: (via: string) => Registrant,
 ): Promise<Member | undefined> {
   const connections: LauncherConnection[] = []
   let chosen: LauncherConnection | undefined
@@ -353,7 +354,7 @@ async function tryEndpoints(
       broken: (how) => (isMember ? lost(place, how) : broken(how)),
     })
     connections.push(connection)
-    connection.send({ type: 'register', ...present(endpoint) })
+    connection.send({ type: 'register', ...registrantVia(endpoint) })
     const { message } = await Promise.race([connection.receive(), failed])
     if (message.type === 'refused') throw new CoordinatorRefusal(message.reason)
     if (message.type === 'goodbye') throw new OtherJob('another job meets there; give each job its own ZMPI_RENDEZVOUS')
