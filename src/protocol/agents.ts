@@ -359,9 +359,9 @@ export class Lease {
   }
 }
 
-/** The secret of the heartbeats, where both sides share keys. */
+/** The secret of the heartbeats, where both sides share keys. In FIPS mode, OpenSSL refuses one of less than 14 bytes. */
 export function sealSecret(protection: Protection): string {
-  return protection === 'none' ? protection : protection.secretKey
+  return protection === 'none' ? 'a secret that everybody knows' : protection.secretKey
 }
 
 /** The launcher's end. After an outage, TCP may wait as long as that has lasted before it sends again. Datagrams bridge the time. */

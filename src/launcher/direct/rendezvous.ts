@@ -5,8 +5,10 @@
 import { createHash, createPrivateKey, createPublicKey, hkdfSync, randomBytes } from 'node:crypto'
 import { once } from 'node:events'
 import { closeSync, constants, fstatSync, openSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
+import { createRequire } from 'node:module'
 import { Socket, connect, isIPv6 } from 'node:net'
 import { createInterface } from 'node:readline'
+import type TweetNaCl from 'tweetnacl'
 import type { AddressMeeting, Engine, Meeting, PmiPort, RankPlace, Secret } from '../../bootstrap/engine.ts'
 import { refreshDirectoryOf } from '../../directories.ts'
 import { withErrorName } from '../../errors.ts'
@@ -238,10 +240,21 @@ export function keysFrom(secret: Secret, job: string): Protection {
     throw new Error(
       `${name} has ${trimmed.length} characters; legal: ${SHORTEST} or more, such as "openssl rand -hex 32"`,
     )
-  const seed = Buffer.from(hkdfSync('sha256', trimmed, job, 'zmpi coordinator', 32))
-  const key = createPrivateKey({ key: Buffer.concat([PRIVATE_KEY, seed]), format: 'der', type: 'pkcs8' })
-  const { x = '' } = createPublicKey(key).export({ format: 'jwk' })
-  return { publicKey: z85(Buffer.from(x, 'base64url')), secretKey: z85(seed) }
+  // In FIPS mode, OpenSSL refuses a short salt. Zeros at its end do not change the result.
+  const salt = job.padEnd(SHORTEST, '\0')
+  const seed = Buffer.from(hkdfSync('sha256', trimmed, salt, 'zmpi coordinator', 32))
+  return { publicKey: z85(publicKeyOf(seed)), secretKey: z85(seed) }
+}
+
+/** zeromq.js cannot compute this key. OpenSSL can, unless it is in FIPS mode. TweetNaCl takes 30 ms longer. */
+function publicKeyOf(secretKey: Buffer): Buffer {
+  try {
+    const key = createPrivateKey({ key: Buffer.concat([PRIVATE_KEY, secretKey]), format: 'der', type: 'pkcs8' })
+    return Buffer.from(createPublicKey(key).export({ format: 'jwk' }).x ?? '', 'base64url')
+  } catch {
+    const { scalarMult } = createRequire(import.meta.url)('tweetnacl') as typeof TweetNaCl
+    return Buffer.from(scalarMult.base(secretKey))
+  }
 }
 
 function readSecret(path: string): string {

@@ -1,12 +1,14 @@
 /**
  * The records in which packets travel over a line: 8 bytes with the length of the content (little-endian), the content sealed by
- * AES-128-OCB (RFC 7253), and a tag of 16 bytes. For large contents, OCB takes half the time of GCM.
+ * AES-128-OCB (RFC 7253), and a tag of 16 bytes. For large contents, OCB takes half the time of GCM. OpenSSL refuses OCB in FIPS mode, so
+ * such hosts take GCM. If two ranks differ in this, the greeting does not open, and they stay with ZeroMQ.
  *
  * Each direction has a key of its own. The nonce is the number of the record under this key, which both sides count, so it never travels.
  * After `RECORDS_PER_KEY` records the next key follows from the last one, and the numbers begin at 0 again.
  */
-import type { CipherOCB, DecipherOCB } from 'node:crypto'
-import { createCipheriv, createDecipheriv, createHmac, getCipherInfo, randomBytes } from 'node:crypto'
+import type { CipherGCM, DecipherGCM } from 'node:crypto'
+import { createCipheriv, createDecipheriv, createHmac, randomBytes } from 'node:crypto'
+import { readOr } from '../../errors.ts'
 import type { Native, Pinned } from '../native.ts'
 
 export const KEY_BYTES = 32
@@ -20,7 +22,9 @@ export const EMPTY_RECORD = LENGTH_BYTES + TAG_BYTES
 const RECORDS_PER_KEY = 2 ** 20
 
 const NONCE_BYTES = 12
-const ALGORITHM = 'aes-128-ocb'
+/** The preferred one is first. */
+export const ALGORITHMS = ['aes-128-ocb', 'aes-128-gcm'] as const
+type Algorithm = (typeof ALGORITHMS)[number]
 const BLOCK_BYTES = 16
 /** The cipher uses the first bytes of a key. The next key follows from all of them. */
 const USED_KEY_BYTES = 16
@@ -31,7 +35,7 @@ export interface Cipher {
   /** Begins a content, whose number is new under this key. */
   begin(number: number): void
   /**
-   * Reads the next `bytes` bytes from `source[from]` on, and writes as many from `target[to]` on, which may be the same place. But it only
+   * Reads the next `bytes` bytes from `source[from]` on, and writes as many from `target[to]` on, which may be the same place. But OCB only
    * writes whole blocks. So all parts of a content but the last one must consist of these.
    */
   update(source: Pinned, from: number, bytes: number, target: Pinned, to: number): void
@@ -141,15 +145,24 @@ export function lengthAt({ bytes }: Pinned, at: number): number {
 }
 
 /** `node:crypto`, which makes new memory for each record. */
-export const NODE_CIPHERS: Ciphers = { sealing: () => new NodeCipher(true), opening: () => new NodeCipher(false) }
+export const NODE_CIPHERS: Readonly<Record<Algorithm, Ciphers>> = {
+  'aes-128-ocb': nodeCiphers('aes-128-ocb'),
+  'aes-128-gcm': nodeCiphers('aes-128-gcm'),
+}
+
+function nodeCiphers(algorithm: Algorithm): Ciphers {
+  return { sealing: () => new NodeCipher(algorithm, true), opening: () => new NodeCipher(algorithm, false) }
+}
 
 class NodeCipher implements Cipher {
+  readonly #algorithm: Algorithm
   readonly #seals: boolean
   readonly #nonce = Buffer.alloc(NONCE_BYTES)
   #key = Buffer.alloc(0)
-  #present: CipherOCB | DecipherOCB | undefined
+  #present: CipherGCM | DecipherGCM | undefined
 
-  constructor(seals: boolean) {
+  constructor(algorithm: Algorithm, seals: boolean) {
+    this.#algorithm = algorithm
     this.#seals = seals
   }
 
@@ -161,7 +174,7 @@ class NodeCipher implements Cipher {
   begin(number: number): void {
     this.#nonce.writeUInt32LE(number, 8)
     const create = this.#seals ? createCipheriv : createDecipheriv
-    this.#present = create(ALGORITHM, this.#key, this.#nonce, { authTagLength: TAG_BYTES })
+    this.#present = create(this.#algorithm as 'aes-128-gcm', this.#key, this.#nonce, { authTagLength: TAG_BYTES })
   }
 
   update(source: Pinned, from: number, bytes: number, target: Pinned, to: number): void {
@@ -227,25 +240,34 @@ interface Functions {
 const GET_TAG = 0x10
 const SET_TAG = 0x11
 
+/** The first algorithm that OpenSSL allows. Only a trial tells, because `getCipherInfo` also knows those that FIPS mode refuses. */
+function allowedAlgorithm(): Algorithm {
+  const [key, nonce] = [Buffer.alloc(USED_KEY_BYTES), Buffer.alloc(NONCE_BYTES)]
+  const allowed = ALGORITHMS.find((name) =>
+    readOr(undefined, () => createCipheriv(name as 'aes-128-gcm', key, nonce, { authTagLength: TAG_BYTES })),
+  )
+  if (allowed === undefined) throw new Error(`OpenSSL refuses ${ALGORITHMS.join(' and ')}`)
+  return allowed
+}
+
 /**
  * OpenSSL's own functions, which Node exports for native modules. They seal and open in memory that is used again, which takes a fraction
  * of the time of `node:crypto`. Falls back to that if this Node has other functions, or if they do not make the same records. Throws if
- * OpenSSL was built without OCB.
+ * OpenSSL allows no algorithm.
  */
-export function openSslCiphers({ lookUp, pin }: Pick<Native, 'lookUp' | 'pin'>): Ciphers {
-  if (getCipherInfo(ALGORITHM) === undefined) throw new Error(`OpenSSL has no ${ALGORITHM}`)
-  try {
-    const ciphers: Ciphers = {
-      sealing: () => new OpenSslCipher(functionsOf(lookUp, 'Encrypt'), false, pin),
-      opening: () => new OpenSslCipher(functionsOf(lookUp, 'Decrypt'), true, pin),
-    }
-    return agree(ciphers, NODE_CIPHERS, pin) && agree(NODE_CIPHERS, ciphers, pin) ? ciphers : NODE_CIPHERS
-  } catch {
-    return NODE_CIPHERS
+export function openSslCiphers(
+  { lookUp, pin }: Pick<Native, 'lookUp' | 'pin'>,
+  algorithm: Algorithm = allowedAlgorithm(),
+): Ciphers {
+  const slow = NODE_CIPHERS[algorithm]
+  const quick: Ciphers = {
+    sealing: () => new OpenSslCipher(functionsOf(lookUp, algorithm, 'Encrypt'), false, pin),
+    opening: () => new OpenSslCipher(functionsOf(lookUp, algorithm, 'Decrypt'), true, pin),
   }
+  return readOr(false, () => agree(quick, slow, pin) && agree(slow, quick, pin)) ? quick : slow
 }
 
-function functionsOf(lookUp: Native['lookUp'], direction: 'Encrypt' | 'Decrypt'): Functions {
+function functionsOf(lookUp: Native['lookUp'], algorithm: Algorithm, direction: 'Encrypt' | 'Decrypt'): Functions {
   const pointers = (count: number): string => Array<string>(count).fill('uintptr_t').join(', ')
   return {
     create: lookUp('uintptr_t EVP_CIPHER_CTX_new()'),
@@ -254,7 +276,7 @@ function functionsOf(lookUp: Native['lookUp'], direction: 'Encrypt' | 'Decrypt')
     update: lookUp(`int EVP_${direction}Update(${pointers(4)}, int)`),
     final: lookUp(`int EVP_${direction}Final_ex(${pointers(3)})`),
     control: lookUp('int EVP_CIPHER_CTX_ctrl(uintptr_t, int, int, uintptr_t)'),
-    algorithm: lookUp('uintptr_t EVP_aes_128_ocb()')(),
+    algorithm: lookUp(`uintptr_t EVP_${algorithm.replaceAll('-', '_')}()`)(),
   }
 }
 

@@ -35,8 +35,8 @@ class Wire implements Pick<Sockets, 'send' | 'receive'> {
     this.room = room
     const services = lineServices(JOB, native, this)
     const secret = randomBytes(KEY_BYTES)
-    const sealer = new Sealer(NODE_CIPHERS.sealing(), secret, 0, 1, 8)
-    const opener = new Opener(NODE_CIPHERS.opening(), secret, 0, 1, 8)
+    const sealer = new Sealer(NODE_CIPHERS['aes-128-ocb'].sealing(), secret, 0, 1, 8)
+    const opener = new Opener(NODE_CIPHERS['aes-128-ocb'].opening(), secret, 0, 1, 8)
     this.output = new LineOutput(1, sealer, services, ({ sequence, bytes }, body) => {
       this.detours.set(sequence, checked(sequence, bytes, body === undefined ? new Uint8Array(0) : bytesOf(body)))
     })

@@ -1,6 +1,7 @@
 import { expect } from 'chai'
 import { createDecipheriv, createHmac, randomBytes } from 'node:crypto'
 import {
+  ALGORITHMS,
   EMPTY_RECORD,
   KEY_BYTES,
   MOST_CONTENT,
@@ -15,7 +16,6 @@ import {
 import { loadNative, type Native, type Pinned } from '../../../../src/transport/native.ts'
 
 const native = loadNative() as Native
-const openSsl = openSslCiphers(native)
 const secret = randomBytes(KEY_BYTES)
 const contents = [0, 1, 64, 1000, MOST_CONTENT].map((length) => randomBytes(length))
 
@@ -48,59 +48,72 @@ function open(by: Opener, record: Pinned): Buffer | undefined {
   return by.open(copy, 0, length) ? copy.bytes.subarray(8, 8 + length) : undefined
 }
 
-describe('records of a line', () => {
-  it("are sealed by OpenSSL's functions in this Node", () => {
-    expect(openSsl).not.to.equal(NODE_CIPHERS)
-  })
+for (const algorithm of ALGORITHMS)
+  describe(`records of a line with ${algorithm}`, () => {
+    const [openSsl, node] = [openSslCiphers(native, algorithm), NODE_CIPHERS[algorithm]]
 
-  const pairs = { 'node:crypto to OpenSSL': [NODE_CIPHERS, openSsl], 'OpenSSL to node:crypto': [openSsl, NODE_CIPHERS] }
-  for (const [name, [from, to]] of Object.entries(pairs) as [string, [Ciphers, Ciphers]][])
-    it(`keep their contents, from ${name}, also when the key changes`, () => {
-      for (const recordsPerKey of [undefined, 2]) {
-        const by = opener(to, recordsPerKey)
-        for (const [place, record] of sealed(from, 0, 1, recordsPerKey).entries())
-          expect(open(by, record)?.equals(contents[place] as Buffer)).to.equal(true)
+    it("are sealed by OpenSSL's functions in this Node", () => {
+      expect(openSsl).not.to.equal(node)
+    })
+
+    const pairs = { 'node:crypto to OpenSSL': [node, openSsl], 'OpenSSL to node:crypto': [openSsl, node] }
+    for (const [name, [from, to]] of Object.entries(pairs) as [string, [Ciphers, Ciphers]][])
+      it(`keep their contents, from ${name}, also when the key changes`, () => {
+        for (const recordsPerKey of [undefined, 2]) {
+          const by = opener(to, recordsPerKey)
+          for (const [place, record] of sealed(from, 0, 1, recordsPerKey).entries())
+            expect(open(by, record)?.equals(contents[place] as Buffer)).to.equal(true)
+        }
+      })
+
+    it('can be opened by what SECURITY.md says about keys, nonces and lengths', () => {
+      const hmac = (key: Uint8Array, text: string): Buffer => createHmac('sha256', key).update(text).digest()
+      const first = hmac(secret, 'zmpi line 0 to 1')
+      const keys = [first, first, hmac(first, 'next'), hmac(first, 'next'), hmac(hmac(first, 'next'), 'next')]
+      for (const [place, { bytes }] of sealed(openSsl, 0, 1, 2).entries()) {
+        const length = bytes.readUInt32LE(0)
+        const nonce = Buffer.from([0, 0, 0, 0, 0, 0, 0, 0, place % 2, 0, 0, 0])
+        const decipher = createDecipheriv(algorithm as 'aes-128-gcm', (keys[place] as Buffer).subarray(0, 16), nonce, {
+          authTagLength: 16,
+        })
+        decipher.setAuthTag(bytes.subarray(8 + length, 8 + length + 16))
+        const content = Buffer.concat([decipher.update(bytes.subarray(8, 8 + length)), decipher.final()])
+        expect(content.equals(contents[place] as Buffer)).to.equal(true)
       }
     })
 
-  it('can be opened by what SECURITY.md says about keys, nonces and lengths', () => {
-    const hmac = (key: Uint8Array, text: string): Buffer => createHmac('sha256', key).update(text).digest()
-    const first = hmac(secret, 'zmpi line 0 to 1')
-    const keys = [first, first, hmac(first, 'next'), hmac(first, 'next'), hmac(hmac(first, 'next'), 'next')]
-    for (const [place, { bytes }] of sealed(openSsl, 0, 1, 2).entries()) {
-      const length = bytes.readUInt32LE(0)
-      const nonce = Buffer.from([0, 0, 0, 0, 0, 0, 0, 0, place % 2, 0, 0, 0])
-      const decipher = createDecipheriv('aes-128-ocb', (keys[place] as Buffer).subarray(0, 16), nonce, {
-        authTagLength: 16,
+    for (const [name, ciphers] of Object.entries({ OpenSSL: openSsl, 'node:crypto': node })) {
+      it(`are refused by ${name} if they were changed, repeated, swapped, left out, cut or reflected`, () => {
+        const [empty, one, line] = sealed(ciphers) as [Pinned, Pinned, Pinned]
+        const after = (...before: Pinned[]): Opener => {
+          const by = opener(ciphers)
+          for (const record of before) expect(open(by, record)).not.to.equal(undefined)
+          return by
+        }
+        for (const place of [8, 30, 71, 72, 87]) {
+          const changed = pinned(line.bytes)
+          changed.bytes[place] = (changed.bytes[place] ?? 0) ^ 128
+          expect(open(after(empty, one), changed), `byte ${place}`).to.equal(undefined)
+        }
+        expect(open(after(empty), empty)).to.equal(undefined)
+        expect(open(after(empty), line)).to.equal(undefined)
+        const cut = pinned(line.bytes)
+        cut.bytes.writeUInt32LE(48, 0)
+        expect(open(after(empty, one), cut)).to.equal(undefined)
+        const [reflected] = sealed(ciphers, 1, 0) as [Pinned]
+        expect(open(after(), reflected)).to.equal(undefined)
       })
-      decipher.setAuthTag(bytes.subarray(8 + length, 8 + length + 16))
-      const content = Buffer.concat([decipher.update(bytes.subarray(8, 8 + length)), decipher.final()])
-      expect(content.equals(contents[place] as Buffer)).to.equal(true)
     }
   })
 
-  for (const [name, ciphers] of Object.entries({ OpenSSL: openSsl, 'node:crypto': NODE_CIPHERS })) {
-    it(`are refused by ${name} if they were changed, repeated, swapped, left out, cut or reflected`, () => {
-      const [empty, one, line] = sealed(ciphers) as [Pinned, Pinned, Pinned]
-      const after = (...before: Pinned[]): Opener => {
-        const by = opener(ciphers)
-        for (const record of before) expect(open(by, record)).not.to.equal(undefined)
-        return by
-      }
-      for (const place of [8, 30, 71, 72, 87]) {
-        const changed = pinned(line.bytes)
-        changed.bytes[place] = (changed.bytes[place] ?? 0) ^ 128
-        expect(open(after(empty, one), changed), `byte ${place}`).to.equal(undefined)
-      }
-      expect(open(after(empty), empty)).to.equal(undefined)
-      expect(open(after(empty), line)).to.equal(undefined)
-      const cut = pinned(line.bytes)
-      cut.bytes.writeUInt32LE(48, 0)
-      expect(open(after(empty, one), cut)).to.equal(undefined)
-      const [reflected] = sealed(ciphers, 1, 0) as [Pinned]
-      expect(open(after(), reflected)).to.equal(undefined)
-    })
-  }
+describe('records of a line', () => {
+  const [openSsl, node] = [openSslCiphers(native), NODE_CIPHERS['aes-128-ocb']]
+
+  it('take OCB where OpenSSL allows it, and do not open with the other algorithm', () => {
+    const [greeting] = sealed(openSsl) as [Pinned]
+    expect(open(opener(node), greeting)).to.have.length(0)
+    expect(open(opener(openSslCiphers(native, 'aes-128-gcm')), greeting)).to.equal(undefined)
+  })
 
   it('never use a nonce twice with one key', () => {
     const used = new Set<string>()
@@ -132,15 +145,15 @@ describe('records of a line', () => {
     const missing: Native['lookUp'] = () => {
       throw new Error('no such function')
     }
-    expect(openSslCiphers({ ...native, lookUp: missing })).to.equal(NODE_CIPHERS)
+    expect(openSslCiphers({ ...native, lookUp: missing })).to.equal(node)
     // Says that each tag is right.
     const careless: Native['lookUp'] = (prototype) => {
       const call = native.lookUp(prototype)
       return prototype.includes('DecryptFinal') ? () => 1 : call
     }
-    expect(openSslCiphers({ ...native, lookUp: careless })).to.equal(NODE_CIPHERS)
+    expect(openSslCiphers({ ...native, lookUp: careless })).to.equal(node)
     const other: Native['lookUp'] = (prototype) => native.lookUp(prototype.replace('aes_128_ocb', 'aes_128_gcm'))
-    expect(openSslCiphers({ ...native, lookUp: other })).to.equal(NODE_CIPHERS)
+    expect(openSslCiphers({ ...native, lookUp: other })).to.equal(node)
   })
 
   it('stay readable without encryption, and then must have an empty tag', () => {
