@@ -178,6 +178,15 @@ export class Hosts {
     ip('-n', this.#namespace(from), 'neigh', 'del', this.address(to), 'dev', 'eth0')
   }
 
+  /** The first words of a command that has an /etc/hosts of its own, with these addresses for each name. */
+  withNames(names: Readonly<Record<string, readonly string[]>>): string[] {
+    const file = join(mkdtempSync(join(this.directory, 'names-')), 'hosts')
+    const lines = Object.entries(names).flatMap(([name, addresses]) => addresses.map((each) => `${each} ${name}\n`))
+    writeFileSync(file, lines.join(''))
+    const script = 'mount --bind "$0" /etc/hosts && RESOLV_MULTI=on exec "$@"'
+    return ['unshare', '--mount', 'sh', '-c', script, file]
+  }
+
   /** Gives all hosts jumbo frames, which the switch loses on their way to one host. Returns the function that ends that. */
   loseLongFrames(to: number): () => void {
     const change = (mtu: number): void => {

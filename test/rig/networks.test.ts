@@ -1,10 +1,9 @@
 /** Hosts with several addresses, of both versions of IP. */
-import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect } from 'chai'
 import { anyPort, hostOf } from '../../src/launcher/remote/addresses.ts'
 import { Hub } from '../../src/transport/zeromq/sockets.ts'
-import { describeRig, program, zmpirun } from './rig.ts'
+import { describeRig, program, zmpirun, type RigJob } from './rig.ts'
 
 describeRig('hosts with several addresses', (rig) => {
   const cases: [string, () => string[], (host: number) => string][] = [
@@ -46,12 +45,8 @@ describeRig('hosts with several addresses', (rig) => {
   ] as const)
     it(`talk over the version of IP that ssh ${option} takes, if their names have both`, async () => {
       const { directory, sshArguments } = rig.hosts
-      const file = join(directory, 'both-versions')
-      const lines = [1, 2].map(
-        (host) => `${rig.hosts.address(host)} both${host}\n${rig.hosts.address6(host)} both${host}\n`,
-      )
-      writeFileSync(file, lines.join(''))
-      const named = ['unshare', '--mount', 'sh', '-c', 'mount --bind "$0" /etc/hosts && exec "$@"', file]
+      const both = (host: number): string[] => [rig.hosts.address(host), rig.hosts.address6(host)]
+      const named = rig.hosts.withNames({ both1: both(1), both2: both(2) })
       const words = [
         '-H',
         'both1,both2',
@@ -61,7 +56,7 @@ describeRig('hosts with several addresses', (rig) => {
       ]
       // Node prefers the other version.
       const order = `--dns-result-order=${option === '-4' ? 'ipv6first' : 'ipv4first'}`
-      const job = rig.command([...named, ...zmpirun(...words).toSpliced(1, 0, order)], { RESOLV_MULTI: 'on' })
+      const job = rig.command([...named, ...zmpirun(...words).toSpliced(1, 0, order)])
       await job.until('met', 2)
       const [door] = rig.hosts.listening(2)
       job.child.stdin?.end('go\n')
@@ -91,6 +86,25 @@ describeRig('hosts with several addresses', (rig) => {
     rig.hosts.lose(2, 1)
     const addresses = await meetByFile().finally(() => rig.hosts.deliver(2, 1))
     expect(addresses).to.deep.equal(new Set([2, 3].map((host) => rig.hosts.secondAddress(host))))
+  })
+
+  it('meet at a name without a long wait if its first address is silent, and rank 0 comes late', async () => {
+    const named = rig.hosts.withNames({ first: [rig.hosts.address(1), rig.hosts.secondAddress(1)] })
+    // A handshake with a silent address is given up only after 15 s.
+    const settings = ['ZMPI_START_TIMEOUT=14', 'ZMPI_RENDEZVOUS=first:29500', 'ZMPI_SIZE=2', 'ZMPI_INSECURE=1']
+    const start = (rank: number): RigJob => {
+      const own = [`JOB_COMPLETION_INDEX=${rank}`, 'ZMPI_LOG_LEVEL=debug', process.execPath, program('ring.mjs')]
+      const command = [...named, 'env', ...settings, ...own].map((word) => `'${word}'`)
+      return rig.command(['ssh', ...rig.hosts.sshArguments.split(' '), `h${rank + 1}`, ...command])
+    }
+    rig.hosts.lose(2, 1)
+    try {
+      const early = start(1)
+      await early.until('not found yet', 1, 'stderr')
+      for (const rank of [early, start(0)]) expect(await rank.ended, rank.stderr).to.equal(0)
+    } finally {
+      rig.hosts.deliver(2, 1)
+    }
   })
 
   it('are named when one host does not reach the other', async () => {

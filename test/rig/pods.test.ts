@@ -1,7 +1,5 @@
 /** An Indexed Job of Kubernetes: in each pod the processes are counted from 1, so they have the same numbers. */
 import { execFileSync } from 'node:child_process'
-import { writeFileSync } from 'node:fs'
-import { join } from 'node:path'
 import { expect } from 'chai'
 import { setTimeout as pause } from 'node:timers/promises'
 import { describeRig, program, type RigJob } from './rig.ts'
@@ -51,12 +49,10 @@ describeRig('pods', (rig) => {
   for (const [what, namesOf] of Object.entries(NAMES))
     it(`meet if ${what}`, async () => {
       const pods = namesOf(rig.hosts.ownAddress, rig.hosts.address6(254)).map((addresses, index) => {
-        const file = join(rig.hosts.directory, `hosts-${index}`)
-        writeFileSync(file, addresses.map((address) => `${address} ring-0\n`).join(''))
-        const named = ['sh', '-c', 'mount --bind "$0" /etc/hosts && exec "$@"', file]
+        const named = rig.hosts.withNames({ 'ring-0': addresses })
         return rig.command([...APART, ...named, process.execPath, program('ring.mjs')], {
           ...{ JOB_COMPLETION_INDEX: String(index), ZMPI_SIZE: '3', ZMPI_RENDEZVOUS: `ring-0:${port}` },
-          ...{ ZMPI_SECRET: 'correct horse battery staple', ZMPI_START_TIMEOUT: '30', RESOLV_MULTI: 'on' },
+          ...{ ZMPI_SECRET: 'correct horse battery staple', ZMPI_START_TIMEOUT: '30' },
         })
       })
       for (const job of pods) expect(await job.ended, job.stderr).to.equal(0)

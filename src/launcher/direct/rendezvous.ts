@@ -15,6 +15,7 @@ import { withErrorName } from '../../errors.ts'
 import { jsonOf, nextTurn, pause } from '../../globals.ts'
 import type { Protection } from '../../transport/zeromq/keys.ts'
 import { createKeys } from '../../transport/zeromq/sockets.ts'
+import { within } from '../../wait-limits.ts'
 import { Reaper } from '../reaper.ts'
 import {
   addressesOfHost,
@@ -65,8 +66,8 @@ export async function createRendezvous(
   return [place as RankPlace, { ...atAddress(meeting, identity), job: identity }]
 }
 
-/** So many addresses of rank 0 are tried after the first one. Each takes descriptors. */
-const MOST_FURTHER = 7
+/** So many addresses of rank 0 are tried. Each takes descriptors. */
+const MOST_ADDRESSES = 8
 
 /** All ranks know the address of rank 0 and a secret. With `job` in the keys, two jobs that take the same port never mix. */
 function atAddress(meeting: AddressMeeting, job: string): Rendezvous {
@@ -88,11 +89,11 @@ function atAddress(meeting: AddressMeeting, job: string): Rendezvous {
       return { addresses: sorted.map(endpointsAt), keys }
     },
     async find() {
-      const [address = host, ...further] = await addressesOf(meeting).catch((error: unknown) => {
+      const addresses = await addressesOf(meeting).catch((error: unknown) => {
         throw (error as NodeJS.ErrnoException).syscall === 'getaddrinfo' ? unknownHost(host, error) : error
       })
-      const fallback = further.slice(0, MOST_FURTHER).flatMap(endpointsAt)
-      return { endpoints: endpointsAt(address), fallback, key: keys === 'none' ? keys : keys.publicKey }
+      const endpoints = addresses.slice(0, MOST_ADDRESSES).flatMap(endpointsAt)
+      return chooseNetwork({ endpoints, key: keys === 'none' ? keys : keys.publicKey })
     },
   }
 }
@@ -128,31 +129,37 @@ async function addressesOf({ host, isSlurmNode }: AddressMeeting): Promise<reado
 
 /** Milliseconds for which a network may be silent before a later one is chosen. */
 const SILENCE = 500
+/** Milliseconds for which a rank waits at most until any network accepts. */
+const LONGEST_SILENCE = 15_000
 
 /**
- * Prefers the first endpoint that accepts a connection, because a rank then listens in that network. If the quickest answer decided, the
- * ranks would be in different networks by chance.
+ * Prefers the first address that accepts a connection, because a rank then listens in that network. If the quickest answer decided, the
+ * ranks would be in different networks by chance. Rejects if there are several addresses, and none accepts.
  */
 async function chooseNetwork({ endpoints, key }: CoordinatorAddress): Promise<CoordinatorAddress> {
-  if (endpoints.length === 1) return { endpoints, key }
-  const probes = endpoints.map((endpoint) => {
-    const socket = connect(portOf(endpoint), hostOf(endpoint)).on('error', () => {})
-    const isAccepted = new Promise<boolean>((resolve) =>
-      socket.on('connect', () => resolve(true)).on('close', () => resolve(false)),
-    )
-    return { endpoint, socket, isAccepted }
-  })
+  if (new Set(endpoints.map(hostOf)).size === 1) return { endpoints, key }
+  const accepting = await firstAccepting(endpoints)
+  if (accepting === undefined) throw new Error(`it does not answer at ${endpoints.join(', ')}`)
+  const isThere = (endpoint: string): boolean => hostOf(endpoint) === hostOf(accepting)
+  return { endpoints: endpoints.filter(isThere), fallback: endpoints.filter((other) => !isThere(other)), key }
+}
+
+/** The first endpoint that accepts a connection soon, or else the quickest one. */
+async function firstAccepting(endpoints: readonly string[]): Promise<string | undefined> {
+  const sockets = endpoints.map((endpoint) => connect(portOf(endpoint), hostOf(endpoint)).on('error', () => {}))
+  const probes = sockets.map((socket, index) => once(socket, 'connect').then(() => endpoints[index]))
+  const quickest = Promise.any(probes).catch(() => undefined)
   // On a busy machine, the timer may run before Node learns of a connection.
-  const over = pause(SILENCE)
-    .then(nextTurn)
-    .then(() => false)
+  const over = pause(SILENCE).then(nextTurn)
   try {
-    for (const { endpoint, isAccepted } of probes)
-      if (await Promise.race([isAccepted, over]))
-        return { endpoints: [endpoint], fallback: endpoints.filter((other) => other !== endpoint), key }
-    return { endpoints, key }
+    for (const probe of probes) {
+      const endpoint = await Promise.race([probe, over]).catch(() => undefined)
+      if (typeof endpoint === 'string') return endpoint
+    }
+    // A silent network may be slow, or rank 0 may come later in another one. So the limit grows with the time that this rank has waited.
+    return await within(Math.min(performance.now() / 4, LONGEST_SILENCE), quickest)
   } finally {
-    for (const { socket } of probes) socket.destroy()
+    for (const socket of sockets) socket.destroy()
   }
 }
 

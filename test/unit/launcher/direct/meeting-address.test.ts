@@ -1,10 +1,16 @@
 import { promises as dns } from 'node:dns'
+import { once } from 'node:events'
 import { syncBuiltinESMExports } from 'node:module'
-import { isIPv6 } from 'node:net'
+import net, { createServer, isIPv6, type AddressInfo } from 'node:net'
 import os from 'node:os'
 import { mock } from 'node:test'
 import { expect } from 'chai'
-import { createRendezvous, type Rendezvous } from '../../../../src/launcher/direct/rendezvous.ts'
+import type { AddressMeeting } from '../../../../src/bootstrap/engine.ts'
+import {
+  createRendezvous,
+  type CoordinatorAddress,
+  type Rendezvous,
+} from '../../../../src/launcher/direct/rendezvous.ts'
 import { localAddressTowards } from '../../../../src/launcher/remote/addresses.ts'
 
 const [FOUR, SIX, LINK_LOCAL] = ['10.0.0.7', 'fd00::7', 'fe80::7']
@@ -18,7 +24,7 @@ function play(named: readonly string[], own: readonly string[]): void {
   syncBuiltinESMExports()
 }
 
-async function meet(more: { readonly isSlurmNode?: true } = {}): Promise<Rendezvous> {
+async function meet(more: Partial<AddressMeeting> = {}): Promise<Rendezvous> {
   const meeting = { kind: 'address', host: 'first', port: 5000, secret: 'insecure', ...more } as const
   const engine = { name: 'test', job: '1', meeting, place: { rank: 0, size: 2 }, patience: 60 }
   return (await createRendezvous(engine, undefined))[1]
@@ -41,13 +47,34 @@ describe('the address where ranks meet', () => {
     expect(await localAddressTowards('first')).to.equal('127.0.0.1')
   })
 
-  it('is the first one of its name, or else any other', async () => {
-    play(['172.17.0.1', FOUR, SIX], [])
-    const { endpoints, fallback } = await (await meet()).find()
-    expect([endpoints, fallback]).to.deep.equal([
-      ['tcp://172.17.0.1:5000'],
-      [`tcp://${FOUR}:5000`, `tcp://[${SIX}]:5000`],
-    ])
+  it('is the first one of its name at which somebody listens, with all its ports', async () => {
+    await using server = createServer((socket) => socket.destroy()).listen(0, '127.0.0.3')
+    await once(server, 'listening')
+    const { port } = server.address() as AddressInfo
+    const at = (host: number): string[] => [port - 1, port].map((each) => `tcp://127.0.0.${host}:${each}`)
+    play(['127.0.0.2', '127.0.0.3', '127.0.0.4'], [])
+    const { endpoints, fallback } = await (await meet({ port: port - 1, ports: 2 })).find()
+    expect([endpoints, fallback]).to.deep.equal([at(3), [...at(2), ...at(4)]])
+    play(['127.0.0.2', '127.0.0.4'], [])
+    expect(await (await meet({ port })).find().catch(String)).to.include(`does not answer at ${at(2)[1]}, ${at(4)[1]}`)
+  })
+
+  it('is found in the end if it takes long to accept a connection @more', async function () {
+    this.timeout(30_000)
+    await using server = createServer((socket) => socket.destroy()).listen(0, '127.0.0.3')
+    await once(server, 'listening')
+    mock.method(net, 'connect', (port: number, host: string) => {
+      const socket = new net.Socket()
+      const timer = setTimeout(() => socket.connect(port, host), 800)
+      return socket.on('close', () => clearTimeout(timer))
+    })
+    play(['127.0.0.2', '127.0.0.3'], [])
+    const { port } = server.address() as AddressInfo
+    const rendezvous = await meet({ port })
+    let found: CoordinatorAddress | undefined
+    // A proxy also asks again and again.
+    while (found === undefined) found = await rendezvous.find().catch(() => undefined)
+    expect(found.endpoints).to.deep.equal([`tcp://127.0.0.3:${port}`])
   })
 
   it('is named if neither a name server nor Slurm knows it', async () => {
