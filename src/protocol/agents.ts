@@ -22,7 +22,7 @@ import type { Protection } from '../transport/zeromq/keys.ts'
 export type StreamName = 'stdout' | 'stderr'
 
 /** Both sides must have the same. */
-export const PROTOCOL = 13
+export const PROTOCOL = 14
 
 /** The one line that the agent of a host reads on its stdin, or from a file: where the launcher is, and the keys to connect. */
 export interface AgentStart {
