@@ -90,7 +90,7 @@ describeRig('hosts with several addresses', (rig) => {
 
   it('meet at a name without a long wait if its first address is silent, and rank 0 comes late', async () => {
     const named = rig.hosts.withNames({ first: [rig.hosts.address(1), rig.hosts.secondAddress(1)] })
-    // A handshake with a silent address is given up only after 15 s.
+    // A handshake with a silent address is given up only after 15 s. The port is free, because the hosts belong to this suite.
     const settings = ['ZMPI_START_TIMEOUT=14', 'ZMPI_RENDEZVOUS=first:29500', 'ZMPI_SIZE=2', 'ZMPI_INSECURE=1']
     const start = (rank: number): RigJob => {
       const own = [`JOB_COMPLETION_INDEX=${rank}`, 'ZMPI_LOG_LEVEL=debug', process.execPath, program('ring.mjs')]
@@ -100,7 +100,7 @@ describeRig('hosts with several addresses', (rig) => {
     rig.hosts.lose(2, 1)
     try {
       const early = start(1)
-      await early.until('not found yet', 1, 'stderr')
+      await early.until(`does not answer at tcp://${rig.hosts.address(1)}:`, 1, 'stderr')
       for (const rank of [early, start(0)]) expect(await rank.ended, rank.stderr).to.equal(0)
     } finally {
       rig.hosts.deliver(2, 1)

@@ -1,16 +1,11 @@
 import { promises as dns } from 'node:dns'
-import { once } from 'node:events'
 import { syncBuiltinESMExports } from 'node:module'
-import net, { createServer, isIPv6, type AddressInfo } from 'node:net'
+import net, { isIPv6 } from 'node:net'
 import os from 'node:os'
 import { mock } from 'node:test'
 import { expect } from 'chai'
 import type { AddressMeeting } from '../../../../src/bootstrap/engine.ts'
-import {
-  createRendezvous,
-  type CoordinatorAddress,
-  type Rendezvous,
-} from '../../../../src/launcher/direct/rendezvous.ts'
+import { createRendezvous, type Rendezvous } from '../../../../src/launcher/direct/rendezvous.ts'
 import { localAddressTowards } from '../../../../src/launcher/remote/addresses.ts'
 
 const [FOUR, SIX, LINK_LOCAL] = ['10.0.0.7', 'fd00::7', 'fe80::7']
@@ -22,6 +17,16 @@ function play(named: readonly string[], own: readonly string[]): void {
   const eth0 = own.map((address) => ({ address, family: isIPv6(address) ? 'IPv6' : 'IPv4', internal: false }))
   mock.method(os, 'networkInterfaces', () => ({ eth0 }))
   syncBuiltinESMExports()
+}
+
+/** Plays a network in which one `host:port` accepts after so many milliseconds, and all others refuse. Call it before `play`. */
+function acceptOnly(place: string, delay = 0): void {
+  mock.method(net, 'connect', (port: number, host: string) => {
+    const socket = new net.Socket()
+    if (`${host}:${port}` !== place) return socket.destroy(new Error('refused'))
+    setTimeout(() => socket.destroyed || socket.emit('connect'), delay)
+    return socket
+  })
 }
 
 async function meet(more: Partial<AddressMeeting> = {}): Promise<Rendezvous> {
@@ -48,33 +53,21 @@ describe('the address where ranks meet', () => {
   })
 
   it('is the first one of its name at which somebody listens, with all its ports', async () => {
-    await using server = createServer((socket) => socket.destroy()).listen(0, '127.0.0.3')
-    await once(server, 'listening')
-    const { port } = server.address() as AddressInfo
-    const at = (host: number): string[] => [port - 1, port].map((each) => `tcp://127.0.0.${host}:${each}`)
-    play(['127.0.0.2', '127.0.0.3', '127.0.0.4'], [])
-    const { endpoints, fallback } = await (await meet({ port: port - 1, ports: 2 })).find()
-    expect([endpoints, fallback]).to.deep.equal([at(3), [...at(2), ...at(4)]])
-    play(['127.0.0.2', '127.0.0.4'], [])
-    expect(await (await meet({ port })).find().catch(String)).to.include(`does not answer at ${at(2)[1]}, ${at(4)[1]}`)
+    const at = (host: string): string[] => [`tcp://${host}:5000`, `tcp://${host}:5001`]
+    acceptOnly(`${FOUR}:5001`)
+    play(['172.17.0.1', FOUR, SIX], [])
+    const { endpoints, fallback } = await (await meet({ ports: 2 })).find()
+    expect([endpoints, fallback]).to.deep.equal([at(FOUR), [...at('172.17.0.1'), ...at(`[${SIX}]`)]])
+    expect(await (await meet()).find().catch(String)).to.include(
+      `does not answer at tcp://172.17.0.1:5000, tcp://${FOUR}`,
+    )
   })
 
-  it('is found in the end if it takes long to accept a connection @more', async function () {
-    this.timeout(30_000)
-    await using server = createServer((socket) => socket.destroy()).listen(0, '127.0.0.3')
-    await once(server, 'listening')
-    mock.method(net, 'connect', (port: number, host: string) => {
-      const socket = new net.Socket()
-      const timer = setTimeout(() => socket.connect(port, host), 800)
-      return socket.on('close', () => clearTimeout(timer))
-    })
-    play(['127.0.0.2', '127.0.0.3'], [])
-    const { port } = server.address() as AddressInfo
-    const rendezvous = await meet({ port })
-    let found: CoordinatorAddress | undefined
-    // A proxy also asks again and again.
-    while (found === undefined) found = await rendezvous.find().catch(() => undefined)
-    expect(found.endpoints).to.deep.equal([`tcp://127.0.0.3:${port}`])
+  it('is found if it takes long to accept a connection, once the rank has waited for a while', async () => {
+    acceptOnly(`${FOUR}:5000`, 800)
+    play(['172.17.0.1', FOUR], [])
+    mock.method(performance, 'now', () => 60_000)
+    expect((await (await meet()).find()).endpoints).to.deep.equal([`tcp://${FOUR}:5000`])
   })
 
   it('is named if neither a name server nor Slurm knows it', async () => {
