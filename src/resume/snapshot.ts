@@ -244,6 +244,7 @@ class Inspection {
       )
     }
     if (types.isProxy(value)) throw this.#unsavable('a Proxy')
+    if (JSON.isRawJSON(value)) throw this.#unsavable('raw JSON')
     if (types.isSharedArrayBuffer(value)) throw this.#unsavable('shared memory')
     if (!isKnown(value)) throw this.#unsavable(`an instance of ${value.constructor?.name || 'a class'}`)
     if (Array.isArray(value)) {

@@ -41,6 +41,8 @@ export const NodeKind = Object.freeze({
   string: 10,
   /** [a Uint16Array with the bits of a Float16Array, which MessagePack does not know] */
   float16: 11,
+  /** [the text of a value of `JSON.rawJSON`] */
+  rawJson: 12,
 } as const)
 
 const MINUS_ZERO = -1
@@ -161,6 +163,7 @@ class Flattening {
   }
 
   #describe(value: object): Node {
+    if (JSON.isRawJSON(value)) return [NodeKind.rawJson, this.#slot(value.rawJSON, '')]
     const name = builtinName(value)
     if (name === undefined) throw new TypeError(`${this.#path()} is ${describeClass(value)}: ${LEGAL}`)
     if (name === 'Error') return this.#describeError(value as Error)
@@ -338,6 +341,11 @@ function shell(node: Node): object {
       const source = first instanceof Uint16Array ? textOf(first) : first
       if (typeof source !== 'string' || typeof second !== 'string') throw new Error('no regular expression')
       return new RegExp(source, second)
+    }
+    case NodeKind.rawJson: {
+      const text = first instanceof Uint16Array ? textOf(first) : first
+      if (typeof text !== 'string') throw new Error('no text in a node of raw JSON')
+      return JSON.rawJSON(text)
     }
     case NodeKind.error:
       return emptyError(first)

@@ -146,6 +146,8 @@ export class TreeDecoder {
         return this.#error(this.#count(), depth)
       case Tag.nullObject:
         return this.#nullObject(depth)
+      case Tag.rawJson:
+        return this.#begun(JSON.rawJSON(this.#string(this.#count())))
       default:
         throw new Error('it holds what no message carries')
     }

@@ -128,7 +128,7 @@ export class TreeEncoder {
     if (Array.isArray(value)) return this.#array(value, depth)
     const prototype: unknown = Object.getPrototypeOf(value)
     if (prototype === Object.prototype) return this.#record(value, depth)
-    if (prototype === null) return this.#nullObject(value, depth)
+    if (prototype === null) return JSON.isRawJSON(value) ? this.#rawJson(value.rawJSON) : this.#nullObject(value, depth)
     const code = rawCodeOf(value)
     if (code !== undefined) return this.#block(value, code)
     if (value instanceof Error) return this.#error(value, depth)
@@ -166,6 +166,12 @@ export class TreeEncoder {
     if (Object.prototype.toString.call(object) !== '[object Object]') return false
     this.#tag(Tag.nullObject)
     return this.#record(object, depth)
+  }
+
+  #rawJson(text: string): true {
+    this.#put(Tag.rawJson, text.length)
+    this.#text.add(text)
+    return true
   }
 
   /** Writes a record whose keys are not the expected ones. */

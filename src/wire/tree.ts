@@ -53,6 +53,8 @@ export const Tag = Object.freeze({
   error: 19,
   /** An `object`, a `shape` or a `dictionary` follows, which has no prototype. */
   nullObject: 20,
+  /** [characters]: the text of a value of `JSON.rawJSON`. */
+  rawJson: 21,
 } as const)
 
 /** More memory than this is not kept for the next message. */

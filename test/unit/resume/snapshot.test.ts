@@ -222,6 +222,7 @@ describe('a state as a file', () => {
       { rods: new Map([[Object.create(null), new Proxy({}, {})]]) },
       /^state\.rods\.get\(an object\) is a Proxy/,
     ],
+    ['raw JSON', { ids: [JSON.rawJSON('1')] }, /^state\.ids\[0\] is raw JSON, which cannot be saved/],
     ['shared memory', { all: new Float64Array(new SharedArrayBuffer(8)) }, /^state\.all is in shared memory/],
   ] as const)
     it(`refuses ${name} by its name`, () => expect(() => takeSnapshot(state, undefined)).to.throw(TypeError, message))

@@ -36,6 +36,25 @@ function expectCarried(value: unknown): void {
     expect(isDeepStrictEqual(copy, value), `${inspect(value)} arrived as ${inspect(copy)}`).to.equal(true)
 }
 
+describe('raw JSON', () => {
+  const id = JSON.rawJSON('12345678901234567890')
+
+  it('gives the same JSON where it arrives, and an object with the same key does not become raw', () => {
+    const alike = Object.assign(Object.create(null) as object, { rawJSON: '1' })
+    for (const value of [id, alike, [id, alike, 'text', JSON.rawJSON('"é\ud800"')]])
+      for (const copy of [arrived(value), codec.copy(value), arrived({ value, beside: /a graph/ }).value])
+        expect(JSON.stringify(copy)).to.equal(JSON.stringify(value))
+  })
+
+  it('keeps the references to it, and to later objects', () => {
+    const row = {}
+    for (const beside of [undefined, /a graph/]) {
+      const copy = arrived([id, row, id, row, beside])
+      expect([copy.lastIndexOf(copy[0]), copy.lastIndexOf(copy[1])]).to.deep.equal([2, 3])
+    }
+  })
+})
+
 describe('an array of more than 4 GiB', () => {
   // Nobody touches it, so it takes no memory.
   const long = new Float64Array(2 ** 29 + 1)
