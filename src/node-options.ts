@@ -6,6 +6,7 @@ import { existsSync, readFileSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import { resolve } from 'node:path'
 import { pathToFileURL } from 'node:url'
+import { inspect } from 'node:util'
 import { readOr } from './errors.ts'
 import { quoteForNodeOptions } from './text.ts'
 
@@ -37,6 +38,18 @@ const LOADING_OPTION =
  */
 const PROFILING_OPTION = /^--(cpu|heap)-prof(-dir|-interval)?(=|$)/
 
+/**
+ * Options that harden a process, or decide how it reaches servers. Threads have them, so a program may expect that of ranks. The list
+ * lacks `--tls-cipher-list` and `--secure-heap`, because `node --test` gives them to every test file.
+ */
+const SECURITY_OPTIONS = [
+  'disable-proto|disable-sigusr1|disallow-code-generation-from-strings|frozen-intrinsics|jitless|no-addons|zero-fill-buffers',
+  'enable-fips|force-fips|openssl-(config|shared-config|legacy-provider)|tls-(min|max)-v[.\\d]+|use-(system|openssl)-ca',
+  'use-env-proxy|dns-result-order|no-network-family-autoselection',
+]
+/** Node also takes `_` for `-` in the name of an option. */
+const SECURITY_OPTION = new RegExp(`^--(${SECURITY_OPTIONS.join('|').replaceAll('-', '[-_]')})(=|$)`)
+
 /** Node has looked for files from here, unless the program has changed its directory before it loaded this file. */
 const FIRST_DIRECTORY = readOr('.', () => process.cwd())
 
@@ -47,6 +60,23 @@ export function loadingOptions(directory: string = '.'): string[] {
 
 export function profilingOptions(): string[] {
   return ownOptions(PROFILING_OPTION)
+}
+
+/**
+ * Warns if this process has options for its security that the ranks will lack. To pass them on would break tasks that work without them,
+ * such as one that calls `eval`.
+ * @param given the NODE_OPTIONS of the setting `environment`. A program that gives it has chosen the options of its ranks
+ */
+export function warnOfSecurityOptions(call: string, given: string | undefined): void {
+  if (given !== undefined) return
+  const inherited = process.env['NODE_OPTIONS'] ?? ''
+  const passed = joinValues(splitNodeOptions(inherited))
+  const missing = ownOptions(SECURITY_OPTION).filter((option) => !passed.includes(option))
+  if (missing.length === 0) return
+  const all = [inherited, ...missing.map(quoteForNodeOptions)].join(' ').trim()
+  process.emitWarning(
+    `the ranks of ${call} run without this program's ${missing.join(' ')}; next: name their options in the settings, as in environment: { NODE_OPTIONS: ${inspect(all)} }`,
+  )
 }
 
 /** This process's options of one kind, each as one word: `--require=dotenv/config`. */

@@ -8,7 +8,7 @@ import type { LaunchSettings } from '../launcher/index.ts'
 import type { Job } from '../launcher/job.ts'
 import type { Output } from '../launcher/output.ts'
 import { warnOfIgnored } from '../nearest.ts'
-import { compilerOptions, loadingOptions } from '../node-options.ts'
+import { compilerOptions, loadingOptions, warnOfSecurityOptions } from '../node-options.ts'
 import { ownFile } from '../package.ts'
 import { callerOf, nameOfCaller, type StackFrame } from '../stacks.ts'
 import { ranksText } from '../text.ts'
@@ -53,6 +53,7 @@ export async function startSession(settings: SessionSettings = {}): Promise<Sess
   const { checkGiven, launchServers, IGNORED_BY_SERVERS } = await import('../launcher/index.ts')
   checkGiven(given)
   warnOfIgnored('startSession', given, { ...IGNORED_BY_SERVERS, restarts: 'if a rank dies, start a new session' })
+  warnOfSecurityOptions('startSession', given.environment?.['NODE_OPTIONS'])
   addLoadingOptions(environment, given.workingDirectory)
   preloadMessagePack()
   const calls = new SessionCalls()

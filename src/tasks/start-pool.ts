@@ -11,7 +11,7 @@ import { LONGEST_DELAY } from '../globals.ts'
 import type { LaunchSettings, PoolJobs } from '../launcher/index.ts'
 import { isOptions, warnOfIgnored } from '../nearest.ts'
 import { watchModule } from '../node-internals.ts'
-import { loadingOptions, profilingOptions } from '../node-options.ts'
+import { loadingOptions, profilingOptions, warnOfSecurityOptions } from '../node-options.ts'
 import { ownFile, version } from '../package.ts'
 import { callerOf, nameOfCaller } from '../stacks.ts'
 import { ranksText } from '../text.ts'
@@ -87,6 +87,7 @@ export async function startPool<M>(module: URL | string, settings: PoolSettings 
     restarts: 'it always replaces a rank that dies, and retries runs its calls again',
     timeout: `limit a call: tasks.work.run([…], { timeout: ${Number(Reflect.get(launching, 'timeout')) * 1000} })`,
   })
+  warnOfSecurityOptions('startPool', given.environment?.['NODE_OPTIONS'])
   preloadMessagePack()
   const plan = planPool(job)
   const pool = new RankPool(file, plan, { concurrency, tasksPerRank, memoryPerRank }, job.output === 'capture')

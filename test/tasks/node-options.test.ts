@@ -100,6 +100,34 @@ describe("the ranks of pools and sessions, and their program's options of Node",
     expect(stdout).to.equal(`"--experimental-package-map=${join(realpathSync(directory), 'map.json')}"\n`)
   })
 
+  describe('for its security', () => {
+    const guarded = `export const answer = () => { try { return eval('"open"') } catch { return 'guarded' } }`
+    const files = { 'guarded.mjs': guarded }
+    const words = '--disallow_code_generation_from_strings --disable-proto throw --use-env-proxy'
+    const warningsIn = (stderr: string): string[] => stderr.match(/the ranks of .*/g) ?? []
+
+    it('are named if they lack them, with a setting that gives them and ends the warning @more', async () => {
+      const before = await run(`${words} program.mjs guarded.mjs`, files, '--use-env-proxy')
+      expect(before.stdout).to.equal('guarded open open\n')
+      const missing = '--disallow_code_generation_from_strings --disable-proto=throw'
+      const setting = `environment: { NODE_OPTIONS: '--use-env-proxy ${missing}' }`
+      const warningOf = (call: string): string =>
+        `the ranks of ${call} run without this program's ${missing}; next: name their options in the settings, as in ${setting}`
+      expect(warningsIn(before.stderr)).to.deep.equal([warningOf('startPool'), warningOf('startSession')])
+
+      const program = PROGRAM.replaceAll('ranks: 1', `ranks: 1, ${setting}`)
+      const after = await run(`${words} program.mjs guarded.mjs`, { ...files, 'program.mjs': program })
+      expect(after).to.deep.equal({ stdout: 'guarded guarded guarded\n', stderr: '' })
+    })
+
+    it('are not named for the options that node --test gives to each test file @more', async () => {
+      const program = PROGRAM.replace('process.argv.slice(2)', `['guarded.mjs']`)
+      const { stdout } = await run('--test program.mjs', { ...files, 'program.mjs': program })
+      expect(stdout).to.include('open open open')
+      expect(warningsIn(stdout)).to.deep.equal([])
+    })
+  })
+
   const major = parseInt(process.versions.node)
   const configs = [
     { nodeVersion: major - 1, config: {} },
