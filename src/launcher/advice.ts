@@ -247,6 +247,9 @@ const REMEDIES: Readonly<
     / is an instance of (Temporal\.\w+|URL|URLSearchParams): a message carries/,
   'send its items as an array: [...value]':
     / is (?:an instance of (?:Iterator|Headers)|.*\[object Generator\].*): a message carries/,
+  'export the key, and import it on the other rank': / is an instance of (?:\w*KeyObject|CryptoKey): a message carries/,
+  'leave it out: a signal reaches no other rank, so give it to the call as the option signal':
+    / is an instance of AbortSignal: a message carries/,
   'send its bytes: await value.bytes()': / is an instance of (?:Blob|File|Response): a message carries/,
   'send its chunks one by one: for await (const chunk of value)':
     / is (?:an instance of (?:Readable|ReadStream|ReadableStream)|.*\[object AsyncGenerator\].*): a message carries/,

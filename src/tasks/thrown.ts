@@ -45,6 +45,9 @@ export function nameValue(error: unknown, name: string, values: readonly unknown
   } catch (refusal) {
     if (!(refusal instanceof Error)) return refusal
     refusal.message = refusal.message.replace(/^value\b/, name)
+    // Other pools take the signal behind the argument.
+    const [, task] = /^(.+): arguments\[.* is an instance of AbortSignal: /.exec(refusal.message) ?? []
+    if (task !== undefined) refusal.message += `; next: to give up the call, write ${task}.run([…], { signal })`
     // The codec's own calls would hide the line of the program.
     Error.captureStackTrace(refusal, nameValue)
     return refusal

@@ -345,6 +345,12 @@ describe('the calls and maps of a pool', () => {
       expect(dealer.state).to.include({ running: 0, waiting: 0, failed: 1 })
     })
 
+  it('name the way to give a call up if a signal is among its arguments', async () => {
+    const { signal } = new AbortController()
+    expect(await task({ signal }).catch(String)).to.match(/; next: .* write task\.run\(\[…\], { signal }\)$/)
+    expect(await task({ cache: new WeakMap() }).catch(String)).not.to.include('signal')
+  })
+
   it('reject uncopied arguments and items that no message can carry, and keep the worker', async () => {
     const worker = new FakeWorker(dealer, 'rank 0')
     const bad = { cache: new WeakMap() }
