@@ -252,26 +252,25 @@ class Inspection {
       // Not `value[index]`: see unboxed.ts.
       let index = 0
       for (const element of value) this.#visit(element, index++)
-      return
-    }
-    if (types.isBoxedPrimitive(value)) return this.#mix(value.valueOf())
-    if (value instanceof Map || value instanceof Set)
+      // To count the elements is slow, and only an array with holes needs that.
+      if (!hasKeysBesideIndexes(value, value.includes(undefined) ? undefined : value.length)) return
+    } else if (value instanceof Map || value instanceof Set)
       for (const [key, item] of value.entries()) {
         this.#visit(key, { key, isKey: true })
         if (value instanceof Map) this.#visit(item, { key, isKey: false })
       }
-    else if (value instanceof Date) this.#mix(value.valueOf())
+    else if (value instanceof Date || types.isBoxedPrimitive(value)) this.#mix(value.valueOf())
     else if (value instanceof ArrayBuffer) this.#visitView(new Uint8Array(value))
     this.#visitProperties(value)
   }
 
   #visitProperties(value: object): void {
     const prototype: unknown = Object.getPrototypeOf(value)
-    const isPlain = prototype === null || prototype === Object.prototype
+    const isPlain = prototype === null || prototype === Object.prototype || prototype === Array.prototype
     const omitted: [string, PropertyDescriptor][] = []
     const [symbol] = Object.getOwnPropertySymbols(value)
     if (symbol !== undefined) throw this.#unsavable(`an object with the key ${String(symbol)}`)
-    for (const name of Object.getOwnPropertyNames(value)) {
+    for (const name of namesBesideElements(value)) {
       const property = Object.getOwnPropertyDescriptor(value, name) as PropertyDescriptor
       // An error of a library, such as the cause of a failed fetch(), comes back as an Error.
       const isForeignCause = name === 'cause' && property.value instanceof Error && !isKnown(property.value)
@@ -310,6 +309,12 @@ class Inspection {
     this.digest =
       (Math.imul(this.digest ^ (this.#words[0] ?? 0), 0x01000193) ^ Math.imul(this.#words[1] ?? 0, 0x85ebca6b)) >>> 0
   }
+}
+
+/** An array and a boxed string list their elements first, and then their length. */
+function namesBesideElements(value: object): string[] {
+  const names = Object.getOwnPropertyNames(value)
+  return Array.isArray(value) || types.isStringObject(value) ? names.slice(names.indexOf('length') + 1) : names
 }
 
 /** Arrays that overlap would have memory of their own after a restart. */

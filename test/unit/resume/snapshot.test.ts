@@ -92,6 +92,16 @@ describe('a state as a file', () => {
     expect(Object.getOwnPropertyDescriptor(state.hidden, 'id')).to.include({ value: 7, enumerable: false })
   })
 
+  it('keeps the properties of short and long arrays, and of boxed values', () => {
+    const counts = Object.assign(Object.create(null) as object, { the: 1 })
+    const long = Object.defineProperty(Object.assign(Array<number>(500).fill(1), { counts }), 'id', { value: 7 })
+    const state = { match: /(?<name>a)/.exec('ab'), long, text: Object.assign(Object('ab') as object, { unit: 'm' }) }
+    const copy = roundTrip(state)
+    for (const name of ['match', 'long', 'text'] as const)
+      expect(isDeepStrictEqual(copy[name], state[name]), name).to.equal(true)
+    expect(copy.long).to.have.property('id', 7)
+  })
+
   it('keeps an array of numbers one array, wherever it occurs', () => {
     const list = [1.5, -0, NaN]
     const state = roundTrip({
@@ -215,6 +225,11 @@ describe('a state as a file', () => {
     ['a function', { on: () => {} }, /^state\.on is a function, which cannot be saved/],
     ['a SharedArrayBuffer', { memory: new SharedArrayBuffer(8) }, /^state\.memory is shared memory/],
     ['an instance of a class', { list: [new (class Rod extends Map {})()] }, /^state\.list\[0\] is an instance of Rod/],
+    [
+      'an instance in a property of an array with as many keys as places',
+      { rows: Object.assign([], { 1: 5, source: new URL('file:///') }) },
+      /^state\.rows\.source is an instance of URL/,
+    ],
     ['a getter', { rod: Object.defineProperty({}, 'mean', { get: () => 1 }) }, /^state\.rod\.mean is a getter/],
     ['a symbol as key', { rod: { [Symbol('id')]: 1 } }, /^state\.rod is an object with the key Symbol\(id\)/],
     [
