@@ -106,6 +106,8 @@ interface NodeConfig {
   readonly configs?: readonly { readonly nodeVersion: number; readonly config: NodeConfig }[]
 }
 
+let hasWarnedOfConfig = false
+
 /** Those of Node's configuration file, if the command line names one. Node leaves them out if NODE_OPTIONS is set. */
 function configuredOptions(typed: readonly string[]): string[] {
   const option = typed.findLast((one) => CONFIG_OPTION.test(one))
@@ -121,6 +123,8 @@ function configuredOptions(typed: readonly string[]): string[] {
       typeof value === 'boolean' ? `--${value ? '' : 'no-'}${key}` : [value].flat().map((one) => `--${key}=${one}`),
     )
   } catch (error) {
+    if (hasWarnedOfConfig) return []
+    hasWarnedOfConfig = true
     process.emitWarning(
       `the ranks get no options from ${file}: ${(error as Error).message}; next: give these options on the command line of Node`,
     )

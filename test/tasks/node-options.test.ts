@@ -149,10 +149,10 @@ describe("the ranks of pools and sessions, and their program's options of Node",
     expect(stdout).to.equal('real real real\n')
   })
 
-  it('start with a warning if that file is gone @more', async () => {
+  it('start with one warning if that file is gone @more', async () => {
     const words = '--experimental-config-file=own.json program.mjs mode.mjs own.json'
     const { stdout, stderr } = await run(words, { 'own.json': CONFIG })
     expect(stdout).to.equal('mock! real real\n')
-    expect(stderr).to.match(/the ranks get no options from .*own\.json: ENOENT.*; next: /)
+    expect(stderr.match(/the ranks get no options from .*own\.json: ENOENT.*; next: /g)).to.have.length(1)
   })
 })
