@@ -1,5 +1,6 @@
+import { mock } from 'node:test'
 import { expect } from 'chai'
-import { compilerOptions } from '../../src/node-options.ts'
+import { compilerOptions, warnOfSecurityOptions } from '../../src/node-options.ts'
 import { quoteForNodeOptions } from '../../src/text.ts'
 
 describe('the compilers in NODE_OPTIONS', () => {
@@ -33,4 +34,24 @@ describe('the compilers in NODE_OPTIONS', () => {
     expect(compilerOptions(text)).to.deep.equal(['--require=/my app/ts-node/register', '--loader=tsx'])
     expect(compilerOptions(undefined)).to.deep.equal([])
   })
+})
+
+describe('the warning of options for security', () => {
+  afterEach(() => mock.reset())
+
+  function warningsFor(option: string): unknown[] {
+    mock.property(process, 'execArgv', [option])
+    const emitWarning = mock.method(process, 'emitWarning', () => {})
+    warnOfSecurityOptions('startPool', undefined)
+    return emitWarning.mock.calls.map((call) => call.arguments[0])
+  }
+
+  // The warning names only options that this Node knows, so a test also fails if Node drops one.
+  for (const option of `--disable-proto=delete --disable-sigusr1 --disallow-code-generation-from-strings --frozen-intrinsics
+    --jitless --no-addons --zero-fill-buffers --enable-fips --force-fips --openssl-config=own.cnf --openssl-shared-config
+    --openssl-legacy-provider --tls-min-v1.3 --tls-max-v1.2 --use-system-ca --use-openssl-ca --use-env-proxy
+    --dns-result-order=ipv4first --no-network-family-autoselection`.split(/\s+/))
+    it(`names ${option}`, () => expect(warningsFor(option).join()).to.include(`this program's ${option};`))
+
+  it('does not come for another option', () => expect(warningsFor('--max-old-space-size=500')).to.deep.equal([]))
 })

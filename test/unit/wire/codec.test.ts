@@ -36,6 +36,14 @@ function expectCarried(value: unknown): void {
     expect(isDeepStrictEqual(copy, value), `${inspect(value)} arrived as ${inspect(copy)}`).to.equal(true)
 }
 
+describe('a property that structuredClone leaves out', () => {
+  it('is missing in a message, too', () => {
+    const value = [Object.defineProperty({}, 'hidden', { value: 1 }), Object.assign(new Uint8Array(1), { unit: 'm' })]
+    for (const copy of [arrived(value), arrived({ value, beside: /a graph/ }).value])
+      expect(copy.map((each) => Object.getOwnPropertyNames(each))).to.deep.equal([[], ['0']])
+  })
+})
+
 describe('raw JSON', () => {
   const id = JSON.rawJSON('12345678901234567890')
 
