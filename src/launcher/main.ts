@@ -1,4 +1,5 @@
 /** The command `zmpirun`: the one place that ends the process. */
+import { fsyncSync } from 'node:fs'
 import { isatty } from 'node:tty'
 import { MpiError } from '../errors.ts'
 import { refuseOtherRuntime, version } from '../package.ts'
@@ -86,7 +87,24 @@ async function run(argv: readonly string[]): Promise<number> {
   })
   tell(insight?.finish() ?? '')
   trimCodeCache(environment)
+  for (const name of ['stdout', 'stderr'] as const) if (!reachesDisk(name)) isTextLost = true
   return exitCode === 0 && isTextLost ? EXIT_TEXT_LOST : exitCode
+}
+
+/** Other errors mean that a stream cannot be synced, such as a pipe or a terminal. */
+const ERRORS_OF_DISKS = ['ENOSPC', 'EDQUOT', 'EIO']
+
+/** Some disks accept every write, and report only at a sync that they are full. Warns and returns false if that happens. */
+function reachesDisk(name: 'stdout' | 'stderr'): boolean {
+  try {
+    fsyncSync(process[name].fd)
+  } catch (error) {
+    const { code = '', message } = error as NodeJS.ErrnoException
+    if (!ERRORS_OF_DISKS.includes(code)) return true
+    tell(`zmpirun: the file of ${name} may be incomplete: ${message}; next: check the room and the quota of its disk\n`)
+    return false
+  }
+  return true
 }
 
 /**

@@ -5,8 +5,7 @@
 import { closeSync, existsSync, openSync, readdirSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import { join } from 'node:path'
-import { isMainThread } from 'node:worker_threads'
-import { installationOf, shareInProcess } from '../package.ts'
+import { installationOf } from '../package.ts'
 import { askForHugePagesBy, HUGE_BYTES } from '../wire/new-memory.ts'
 
 /** The largest ordinary page of any system. */
@@ -90,10 +89,7 @@ const MAP_FIXED = 0x10
 const MAP_ANONYMOUS = 0x20
 const MAP_NORESERVE = 0x4000
 const MAP_POPULATE = 0x8000
-const EBADF = 9
 const EBUSY = 16
-const EINVAL = 22
-const [STDOUT, STDERR] = [1, 2]
 /** Tries to get a mutex before the process sleeps. They take some 10 µs. */
 const MUTEX_TRIES = 100
 /** Punch a hole, keep the size. */
@@ -104,7 +100,6 @@ const MFD_CLOEXEC = 1
 const PR_SET_PTRACER = 0x59616d61
 const M_TRIM_THRESHOLD = -1
 const M_MMAP_THRESHOLD = -3
-const O_WRONLY = 1
 const O_CLOEXEC = 0o2000000
 const O_NONBLOCK = 0o4000
 /** The same on all platforms of Linux that koffi serves. */
@@ -149,44 +144,11 @@ function leaveTerminal(ioctl: NativeFunction): void {
 let loaded: Koffi | undefined
 
 function loadKoffi(): Koffi | string {
-  if (loaded !== undefined) return loaded
   try {
-    loaded = loadBinary() ?? (createRequire(import.meta.url)('koffi') as Koffi)
+    return (loaded ??= loadBinary() ?? (createRequire(import.meta.url)('koffi') as Koffi))
   } catch (error) {
     return `koffi cannot be loaded (${describeOtherSystem() ?? firstLine(error)})`
   }
-  const listener = preventHangAtExit.bind(undefined, loaded)
-  // The `exit` of a worker thread is not that of the process.
-  if (process.platform === 'linux' && isMainThread) shareInProcess('exit of koffi', () => process.on('exit', listener))
-  return loaded
-}
-
-/**
- * koffi syncs stdout and stderr after Node has ended. If that fails, as on a full disk of NFS, koffi may wait for its own mutex of stderr
- * for ever (seen in 3.3.4 and 3.5.1). So if a sync may fail, libc replaces stderr by /dev/null just before it. All that Node still prints
- * goes to the real stderr.
- */
-function preventHangAtExit(koffi: Koffi, status: number): void {
-  const libc = koffi.load(null)
-  const call = (prototype: string): NativeFunction => libc.func(prototype) as NativeFunction
-  const sync = call('int fsync(int)')
-  const [ofStdout, ofStderr] = [STDOUT, STDERR].map((descriptor) => (sync(descriptor) === 0 ? 0 : koffi.errno()))
-  // koffi accepts the EINVAL of a pipe or a terminal. Node prints an uncaught error only after this listener.
-  const isSafe = (errno?: number): boolean => errno === EINVAL || (errno === 0 && status === 0)
-  if (isSafe(ofStdout) && isSafe(ofStderr)) return
-  if (ofStdout !== 0 && ofStdout !== EINVAL && ofStdout !== EBADF) {
-    const cause = call('const char *strerror(int)')(ofStdout)
-    const text = `zmpi: the file of stdout may be incomplete: ${cause}; next: check the room and the quota of its disk\n`
-    call('int64_t write(int, const char *, size_t)')(STDERR, text, Buffer.byteLength(text))
-  }
-  const nowhere = call('int open(const char *, int)')('/dev/null', O_WRONLY | O_CLOEXEC)
-  // The program may have closed stderr, whose number this file then has.
-  if (nowhere < 0 || nowhere === STDERR) return
-  const addressOf = call('uintptr_t dlsym(uintptr_t, const char *)')
-  const atExit = call('int __cxa_atexit(uintptr_t, uintptr_t, uintptr_t)')
-  // These calls run in reverse order, and have only one argument. `dup` takes the lowest free number, which may also be 0 or 1.
-  for (let descriptor = 0; descriptor <= STDERR; descriptor++) atExit(addressOf(0, 'dup'), nowhere, 0)
-  atExit(addressOf(0, 'close'), STDERR, 0)
 }
 
 /** Says what to do if koffi has a binary only for another system. That happens when a project is copied from a laptop to a cluster or an image. */
@@ -217,7 +179,7 @@ export function warningOfOtherSystem(): string | undefined {
 }
 
 /** The version of koffi whose binary is loaded directly. A test compares it with package.json. */
-export const KOFFI_VERSION = '3.5.1'
+export const KOFFI_VERSION = '3.6.0'
 
 /**
  * Loads koffi's binary from where npm puts it, in or beside this package. `require` would take ten times as long, because it also loads

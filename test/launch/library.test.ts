@@ -7,7 +7,6 @@ import { expect } from 'chai'
 import { launch } from '../../src/launcher/index.ts'
 import { startSession } from '../../src/session/start-session.ts'
 import { startPool } from '../../src/tasks/start-pool.ts'
-import { loadNative } from '../../src/transport/native.ts'
 import { program } from '../support/zmpirun.ts'
 
 async function rejection(promise: Promise<unknown>): Promise<Error & { readonly code?: string }> {
@@ -125,8 +124,6 @@ describe('launch', () => {
 
   it('leaves no listener in its process', async () => {
     const count = () => ['SIGINT', 'SIGTERM', 'SIGHUP', 'exit'].map((name) => process.listenerCount(name))
-    // The process gets one listener of `exit` when it loads koffi: see `preventHangAtExit`.
-    loadNative()
     const before = count()
     await launch({ ranks: 1, program: 'true', handleSignals: true })
     expect(count()).to.deep.equal(before)

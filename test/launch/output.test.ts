@@ -1,6 +1,5 @@
 import { spawnSync } from 'node:child_process'
 import { closeSync, mkdtempSync, openSync, readFileSync, readdirSync, rmSync, utimesSync, writeFileSync } from 'node:fs'
-import { createRequire } from 'node:module'
 import { hostname, tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { PassThrough } from 'node:stream'
@@ -173,53 +172,41 @@ describe('output of ranks', () => {
   })
 })
 
-describe('a log that cannot be synced, as on a full disk of NFS @more', function () {
+describe('a log that cannot be synced @more', function () {
   this.timeout(30_000)
-  /** Linux refuses to sync a file that was opened so. */
-  const O_PATH = 0o10000000
   let directory = ''
   beforeEach(() => (directory = mkdtempSync(join(tmpdir(), 'zo-'))))
   afterEach(() => rmSync(directory, { recursive: true }))
 
-  function run(flags: number | string, words: string[], timeout = 20_000): { status: number | null; log: string } {
+  // koffi synced stderr at the exit before 3.6.0, and hung if that failed.
+  it('lets zmpirun end', () => {
+    /** Linux refuses to sync a file that was opened so. */
+    const O_PATH = 0o10000000
     const path = join(directory, 'log')
     writeFileSync(path, '')
-    const log = openSync(path, flags)
-    const { status } = spawnSync(process.execPath, words, {
+    const log = openSync(path, O_PATH)
+    const { status } = spawnSync(process.execPath, [ZMPIRUN, '-n', '1', 'true'], {
       stdio: ['ignore', 'ignore', log],
-      timeout,
+      timeout: 20_000,
       killSignal: 'SIGKILL',
     })
     closeSync(log)
-    return { status, log: readFileSync(path, 'utf8') }
-  }
-
-  it('still hangs a process that loads koffi alone', () => {
-    const koffi = createRequire(import.meta.url).resolve('koffi')
-    const { status } = run(O_PATH, ['--require', koffi, '--eval', '0'], 2000)
-    expect(status, 'koffi no longer hangs: remove preventHangAtExit from src/transport/native.ts').to.equal(null)
-  })
-
-  it('lets zmpirun end', () => {
-    expect(run(O_PATH, [ZMPIRUN, '-n', '1', 'true']).status).to.equal(0)
-  })
-
-  for (const [when, status, ...steps] of [
-    ['it has closed stdin and stderr', 0, 'close'],
-    ['only the text of its uncaught error fails', 1, 'close at exit', 'throw'],
-  ] as const)
-    it(`lets a program end that has started ranks, if ${when}`, () => {
-      expect(run('w', [program('unsynced-log.mjs'), ...steps]).status).to.equal(status)
-    })
-
-  it('gets one warning', () => {
-    const { status, log } = run('w', [program('unsynced-log.mjs'), 'fill stdout'])
     expect(status).to.equal(0)
-    expect(log).to.match(/^zmpi: the file of stdout may be incomplete: No space left on device; next: .*\n$/)
   })
 
-  it('still gets the text of an uncaught error', () => {
-    const { status, log } = run('w', [program('unsynced-log.mjs'), 'fill stdout', 'throw'])
-    expect([status, log.includes('Error: thrown on purpose')], log).to.deep.equal([1, true])
-  })
+  for (const [stream, code, ownStatus, status] of [
+    ['stdout', 'ENOSPC', 0, 1],
+    ['stdout', 'EDQUOT', 0, 1],
+    ['stderr', 'EIO', 0, 1],
+    ['stdout', 'ENOSPC', 3, 3],
+  ] as const)
+    it(`is named, and a job that ends with ${ownStatus} gives ${status}, after ${code} on ${stream}`, () => {
+      const words = ['--require', program('unsynced-log.cjs'), ZMPIRUN, '-n', '1', 'sh', '-c', `exit ${ownStatus}`]
+      const env = { ...process.env, UNSYNCED: `${stream} ${code}` }
+      const ended = spawnSync(process.execPath, words, { env, encoding: 'utf8' })
+      expect(ended.status).to.equal(status)
+      expect(ended.stderr.match(/^.*may be incomplete.*$/gm)).to.deep.equal([
+        `zmpirun: the file of ${stream} may be incomplete: ${code}, fsync; next: check the room and the quota of its disk`,
+      ])
+    })
 })
