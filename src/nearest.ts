@@ -16,6 +16,17 @@ const FOREIGN_NAMES: Readonly<Record<string, string>> = {
   separator: 'sep delimiter',
   header: 'skiprows skipRows skipLines fromLine from_line',
   every: 'interval period',
+  signal: 'abortSignal cancelSignal',
+  receiveTag: 'recvtag recvTag',
+  counts: 'sendcounts sendCounts recvcounts recvCounts receiveCounts sizes',
+  displacements: 'offsets',
+  sendCounts: 'counts',
+  sendDisplacements: 'sdispls displacements',
+  receiveDisplacements: 'rdispls',
+  strides: 'step',
+  start: 'offset',
+  shape: 'count subsizes',
+  type: 'dtype',
 }
 
 /** Names that are as good as misspelt: without these options a job would do something else. */

@@ -1,5 +1,5 @@
 /** The texts that tell how a call was meant whose options or root are not legal. */
-import { misspeltOption } from '../nearest.ts'
+import { misspeltOption, warnOfIgnored } from '../nearest.ts'
 
 /** The arguments of the collectives that have a root. */
 const ROOTED: Readonly<Record<string, readonly string[]>> = {
@@ -14,17 +14,37 @@ const ROOTED: Readonly<Record<string, readonly string[]>> = {
 }
 const ORDINALS = ['first', 'second', 'third']
 
-/** Throws for an option that an operation does not know, if it is misspelt or an argument. `known` are those that it knows. */
+/**
+ * Throws for an option that an operation does not know, if it is misspelt or an argument. Warns if the option asks for another result.
+ * @param known the options that the operation knows
+ */
 export function checkUnknown(name: string, options: object, known: readonly string[], operation: string): void {
   if (name === 'root' && operation in ROOTED) throw misplacedRoot(operation)
   if (name === 'tag' && known.includes('sendTag'))
     throw new TypeError('unknown option tag; legal: sendTag for what is sent and receiveTag for what is received')
   const meant = misspeltOption(name, options, known)
   if (meant !== undefined) throw new TypeError(`unknown option ${name}: did you mean ${meant}?`)
+  const advice = adviceOn(name, options, operation)
+  if (advice !== undefined) warnOfIgnored(`${operation}()`, options, { [name]: advice })
 }
 
 /** Operations that have a form which fills the caller's array. */
 const WITH_TARGET = /^(receive|sendReceive|broadcast|scatter|gather|allgather|alltoall|reduce|allreduce)$/
+
+/** What MPI, PyPar, NumPy and Node call the array that a call fills. */
+const TARGET_NAMES = ['recvbuf', 'buf', 'buffer', 'out', 'into', 'target']
+
+/** Says how to get what an unknown option asks for. Returns undefined if the option is more likely a fact that the program keeps there. */
+function adviceOn(name: string, options: object, operation: string): string | undefined {
+  const value: unknown = Reflect.get(options, name)
+  const asksForTarget = name === 'inPlace' || (ArrayBuffer.isView(value) && TARGET_NAMES.includes(name))
+  if (asksForTarget && WITH_TARGET.test(operation)) return `${operation}Into() fills an array of yours`
+  if (name === 'offset' && (operation === 'send' || operation === 'receiveInto')) return 'pass array.subarray(offset)'
+  if (name === 'exclusive' && operation === 'scan') return 'call exclusiveScan()'
+  // The `start` of a block in a file is an array, and one object may serve both calls.
+  if (name === 'start' && operation === 'part' && typeof value === 'number') return 'write offset'
+  return undefined
+}
 
 /** C has the tag and the target as arguments of their own. So a number or a typed array is most likely that. @param refusal what is legal */
 export function noOptions(refusal: string, given: unknown, known: readonly string[], operation: string): TypeError {

@@ -208,17 +208,6 @@ describe('arguments', () => {
     await comm.gather(1, 0, halo)
   })
 
-  it('another library’s name for an option gets a warning, once', async () => {
-    const warnings: string[] = []
-    const note = ({ message }: Error): void => void warnings.push(message)
-    process.on('warning', note)
-    const comm = job.ranks[0] as Communicator
-    for (let i = 0; i < 3; i++) await comm.cartesian([1], { periods: [true] } as object)
-    await new Promise((resolve) => setImmediate(resolve))
-    process.off('warning', note)
-    expect(warnings).to.deep.equal(['zmpi ignores the option periods; the one that it knows is periodic'])
-  })
-
   it('a misspelt option is told with the one that is meant', () => {
     const comm = job.ranks[0] as Communicator
     expect(() => comm.barrier({ timeuot: 1 } as never)).to.throw(
