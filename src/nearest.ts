@@ -27,6 +27,11 @@ const FOREIGN_NAMES: Readonly<Record<string, string>> = {
   start: 'offset',
   shape: 'count subsizes',
   type: 'dtype',
+  retries: 'maxRetries max_retries attempts',
+  columns: 'names fieldnames',
+  limit: 'nrows preview toLine to_line',
+  quote: 'quotechar quoteChar',
+  comment: 'comments',
 }
 
 /** Names that are as good as misspelt: without these options a job would do something else. */

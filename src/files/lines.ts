@@ -8,6 +8,7 @@ import { refreshDirectoryOf } from '../directories.ts'
 import { show } from '../errors.ts'
 import { world, type Communicator } from '../index.ts'
 import { machineIdentity } from '../machine-identity.ts'
+import type { MissingOptions } from '../nearest.ts'
 import { agree, fromRoot } from '../together.ts'
 import { checkCall, onAllRanks, pathOfCall, withPath, type CallPath } from './calls.ts'
 import { retrying, SHORT_WAIT } from './stale.ts'
@@ -15,6 +16,15 @@ import { retrying, SHORT_WAIT } from './stale.ts'
 export interface LinesOptions {
   /** A name that `TextDecoder` knows, such as `latin1`, except UTF-16 and ISO-2022-JP. @default utf-8 */
   encoding?: string | undefined
+}
+
+export const WHOLE_FILE = 'the ranks share the whole file, and each may leave its loop by break'
+const IGNORED: MissingOptions = {
+  header: 'rows() reads a table with a header',
+  separator: 'a line ends with \\n, and rows() splits lines into values',
+  start: WHOLE_FILE,
+  end: WHOLE_FILE,
+  limit: WHOLE_FILE,
 }
 
 /**
@@ -37,7 +47,7 @@ export function lines(
   const isCommunicator = 'allgather' in Object(second)
   const communicator = isCommunicator ? (second as Communicator) : third
   const options: LinesOptions = isCommunicator ? {} : (second as LinesOptions)
-  checkCall('lines(path', options, ['encoding'], communicator)
+  checkCall('lines(path', options, ['encoding'], communicator, IGNORED)
   return readTogether(
     'lines',
     path,

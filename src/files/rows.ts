@@ -10,7 +10,7 @@ import { inspect } from 'node:util'
 import { refusal } from '../errors.ts'
 import { world, type Communicator } from '../index.ts'
 import type { MissingOptions } from '../nearest.ts'
-import { copyText, needsCopies, readTogether, type TextFile } from './lines.ts'
+import { copyText, needsCopies, readTogether, WHOLE_FILE, type TextFile } from './lines.ts'
 import { checkCall } from './calls.ts'
 
 export interface TableOptions<Name extends string = string> {
@@ -30,6 +30,8 @@ const IGNORED: MissingOptions = {
   quote: 'only " quotes a field',
   cast: ARE_TEXT,
   dynamicTyping: ARE_TEXT,
+  trim: 'values keep their spaces, so call value.trim()',
+  limit: WHOLE_FILE,
 }
 
 /**

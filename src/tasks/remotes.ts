@@ -5,7 +5,7 @@ import { onAbort } from '../abort.ts'
 import { MpiError, refusal, show } from '../errors.ts'
 import { LONGEST_DELAY, onTimeout } from '../globals.ts'
 import { Link, LinkedList } from '../linked-list.ts'
-import { isOptions, misspeltOption } from '../nearest.ts'
+import { isOptions, misspeltOption, warnOfIgnored } from '../nearest.ts'
 import { isTransferred, TRANSFERRED } from '../wire/types.ts'
 import type { Dealer } from './dealer.ts'
 import { Wait } from './demand.ts'
@@ -69,6 +69,7 @@ type Defaults = PoolOptions & { readonly queueLimit?: number | undefined }
 export const POOL_OPTIONS = ['retries', 'copyArguments']
 const CALL_OPTIONS = ['signal', 'timeout', ...POOL_OPTIONS]
 const MAP_OPTIONS = ['chunkSize', 'signal', 'timeout', 'retries', 'onProgress']
+const IGNORED_BY_MAPS = { concurrency: 'it uses all ranks of its pool, so choose their number' }
 
 /** The tasks of a pool as functions that give work to the dealer. */
 export function createRemotes(
@@ -87,6 +88,7 @@ export function createRemotes(
     const prepare = (items: unknown, options: MapOptions = {}): ((isBounded: boolean) => MapItems) => {
       refuseNested(task)
       checkSettings(options, MAP_OPTIONS)
+      warnOfIgnored('a map', options, IGNORED_BY_MAPS)
       const source = sourceOf(task, items)
       // They may be getters of a class, as the signal of a Request is.
       const { chunkSize, signal, timeout, retries = defaults.retries, onProgress } = options

@@ -1,13 +1,17 @@
 /** Calls ignore the options of other libraries. They warn of those that would have changed the result, once in a process. */
-import { mkdtempSync, rmSync } from 'node:fs'
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setImmediate } from 'node:timers/promises'
 import { expect } from 'chai'
-import { readArray, writeArray } from '../../src/files/index.ts'
+import { lines, readArray, rows, writeArray } from '../../src/files/index.ts'
 import { Op, part, type Communicator } from '../../src/index.ts'
+import { Dealer } from '../../src/tasks/dealer.ts'
 import { makeJob, type TestJob } from '../support/job.ts'
 import { overMemory } from '../support/networks.ts'
+import { TASKS, tasksOf } from './tasks/fake-workers.ts'
+
+const WHOLE_FILE = 'the ranks share the whole file, and each may leave its loop by break'
 
 const array = (): Float64Array => new Float64Array(2)
 
@@ -16,11 +20,13 @@ describe('an option of another library', () => {
   let comm: Communicator
   let directory = ''
   const path = (): string => join(directory, 'field.npy')
+  const table = (): string => join(directory, 'table.csv')
   before(async () => {
     job = await makeJob(1, overMemory({}))
     comm = job.ranks[0] as Communicator
     directory = mkdtempSync(join(tmpdir(), 'options-'))
     await writeArray(path(), array(), {}, comm)
+    writeFileSync(table(), 'a\n1\n')
   })
   after(async () => {
     rmSync(directory, { recursive: true })
@@ -42,6 +48,9 @@ describe('an option of another library', () => {
     part: (options: object) => part(array(), { shape: [1], ...options }),
     writeArray: (options: object) => writeArray(path(), array(), options, comm),
     readArray: (options: object) => readArray(path(), options, comm),
+    rows: (options: object) => Array.fromAsync(rows(table(), options, comm)),
+    lines: (options: object) => Array.fromAsync(lines(table(), options, comm)),
+    map: (options: object) => tasksOf(new Dealer(TASKS)).task.map([], options),
   }
   type Call = keyof typeof CALLS
 
@@ -90,6 +99,8 @@ describe('an option of another library', () => {
     ['writeArray', 'offset', [1], 'start'],
     ['readArray', 'count subsizes', [1], 'shape'],
     ['readArray', 'dtype', 'float64', 'type'],
+    ['rows', 'names fieldnames', ['b'], 'columns'],
+    ['map', 'maxRetries max_retries attempts', 2, 'retries'],
   ] as const)
     for (const name of names.split(' '))
       it(`gets one warning with the name that zmpi has: ${name} in ${call}`, async () => {
@@ -105,9 +116,18 @@ describe('an option of another library', () => {
     ['receiveInto', 'offset', 1, 'pass array.subarray(offset)'],
     ['scan', 'exclusive', true, 'call exclusiveScan()'],
     ['part', 'start', 1, 'write offset'],
+    ['rows', 'limit nrows preview toLine to_line', 1, WHOLE_FILE],
+    ['rows', 'quotechar quoteChar', "'", 'only " quotes a field'],
+    ['rows', 'comments', '#', 'name the line with the names by header, and remove other comments from the file'],
+    ['rows', 'trim', true, 'values keep their spaces, so call value.trim()'],
+    ['lines', 'start end limit', 1, WHOLE_FILE],
+    ['lines', 'header skiprows', 1, 'rows() reads a table with a header'],
+    ['lines', 'separator', ';', 'a line ends with \\n, and rows() splits lines into values'],
+    ['map', 'concurrency', 1, 'it uses all ranks of its pool, so choose their number'],
   ] as const)
     for (const name of names.split(' '))
       it(`gets one warning with the next step: ${name} in ${call}`, async () => {
-        expect(await warningsOf(call, { [name]: value })).to.deep.equal([`${call}() ignores ${name}; ${advice}`])
+        const subject = call === 'map' ? 'a map' : `${call}()`
+        expect(await warningsOf(call, { [name]: value })).to.deep.equal([`${subject} ignores ${name}; ${advice}`])
       })
 })
