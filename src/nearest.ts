@@ -73,9 +73,14 @@ export function misspeltOption(name: string, options: object, known: readonly st
   if (near === undefined) others.add(name)
   if (near === undefined || Reflect.get(options, near) !== undefined) return undefined
   if (own === undefined) return near
-  if (!warned.has(name)) process.emitWarning(`zmpi ignores the option ${name}; the one that it knows is ${own}`)
-  warned.add(name)
+  warnOnce(`zmpi ignores the option ${name}`, `the one that it knows is ${own}`)
   return undefined
+}
+
+/** Warns of each fact once in a process. */
+export function warnOnce(fact: string, advice: string): void {
+  if (!warned.has(fact)) process.emitWarning(`${fact}; ${advice}`)
+  warned.add(fact)
 }
 
 /**
@@ -95,12 +100,8 @@ export type MissingOptions = Readonly<Record<string, string>>
 /** Warns once of each such option, also under a name of another library. A program may give one object to several calls, so none is refused. */
 export function warnOfIgnored(call: string, options: object, missing: MissingOptions): void {
   for (const [option, advice] of Object.entries(missing))
-    for (const name of [option, ...(FOREIGN_NAMES[option]?.split(' ') ?? [])]) {
-      const warning = `${call} ignores ${name}`
-      if (!Reflect.get(options, name) || warned.has(warning)) continue
-      warned.add(warning)
-      process.emitWarning(`${warning}; ${advice}`)
-    }
+    for (const name of [option, ...(FOREIGN_NAMES[option]?.split(' ') ?? [])])
+      if (Reflect.get(options, name)) warnOnce(`${call} ignores ${name}`, advice)
 }
 
 /** The known word nearest to `word`, or undefined when none is near: a third of its letters or more would change. */

@@ -4,7 +4,8 @@ import { overlaps } from '../collectives/array.ts'
 import { allFit, both, SENT, type Channel } from '../collectives/channel.ts'
 import { Op } from '../collectives/op.ts'
 import type { CollectiveCall } from '../collectives/signature.ts'
-import { checkIntegers, refusal, refuse } from '../errors.ts'
+import { checkIntegers, refusal, refuse, show } from '../errors.ts'
+import { isOptions, warnOfIgnored } from '../nearest.ts'
 import { PROC_NULL, checkArray, isTypedArray, type TypedArray } from '../wire/types.ts'
 import { checkOptions } from './arguments.ts'
 import type { CollectiveCalls } from './collective-calls.ts'
@@ -17,6 +18,12 @@ interface Made {
   readonly comm: Communicator
   readonly calls: () => CollectiveCalls
   readonly makers: () => Makers
+}
+
+/** Other collectives take limits as their last argument, so a user may give them to a call that makes a communicator, too. */
+export function warnOfLimits(operation: string, options: unknown): void {
+  const advice = 'a call that makes a communicator cannot be given up, but a barrier() before it can'
+  if (isOptions(options)) warnOfIgnored(`${operation}()`, options, { timeout: advice, signal: advice })
 }
 
 export class Makers {
@@ -173,7 +180,9 @@ export class Grid {
     if (!Array.isArray(coordinates))
       throw new TypeError(refusal('coordinates', coordinates, `an array of ${this.dimensions.length} integers`))
     if (coordinates.length !== this.dimensions.length || !coordinates.every(Number.isInteger))
-      throw new RangeError(`coordinates are [${coordinates.join(', ')}]; legal: ${this.dimensions.length} integers`)
+      throw new RangeError(
+        `coordinates are [${coordinates.map(show).join(', ')}]; legal: ${this.dimensions.length} integers`,
+      )
     let rank = 0
     for (const [dimension, extent] of this.dimensions.entries()) {
       let coordinate = coordinates[dimension] ?? 0

@@ -1,5 +1,5 @@
-/** The texts that tell how a call was meant whose options or root are not legal. */
-import { misspeltOption, warnOfIgnored } from '../nearest.ts'
+/** The texts that tell how a call was meant whose options or root are not legal, or whose options have no effect. */
+import { misspeltOption, warnOnce } from '../nearest.ts'
 
 /** The arguments of the collectives that have a root. */
 const ROOTED: Readonly<Record<string, readonly string[]>> = {
@@ -15,7 +15,8 @@ const ROOTED: Readonly<Record<string, readonly string[]>> = {
 const ORDINALS = ['first', 'second', 'third']
 
 /**
- * Throws for an option that an operation does not know, if it is misspelt or an argument. Warns if the option asks for another result.
+ * Throws for an option that an operation does not know, if it is misspelt or an argument. Warns if the option asks for another result,
+ * or if the options are a communicator.
  * @param known the options that the operation knows
  */
 export function checkUnknown(name: string, options: object, known: readonly string[], operation: string): void {
@@ -25,7 +26,10 @@ export function checkUnknown(name: string, options: object, known: readonly stri
   const meant = misspeltOption(name, options, known)
   if (meant !== undefined) throw new TypeError(`unknown option ${name}: did you mean ${meant}?`)
   const advice = adviceOn(name, options, operation)
-  if (advice !== undefined) warnOfIgnored(`${operation}()`, options, { [name]: advice })
+  if (advice !== undefined) warnOnce(`${operation}() ignores ${name}`, advice)
+  // In C, the communicator is the last argument.
+  if (name === 'rank' && 'allgather' in options)
+    warnOnce(`${operation}() ignores a communicator in the place of its options`, `write communicator.${operation}(…)`)
 }
 
 /** Operations that have a form which fills the caller's array. */
@@ -37,6 +41,7 @@ const TARGET_NAMES = ['recvbuf', 'buf', 'buffer', 'out', 'into', 'target']
 /** Says how to get what an unknown option asks for. Returns undefined if the option is more likely a fact that the program keeps there. */
 function adviceOn(name: string, options: object, operation: string): string | undefined {
   const value: unknown = Reflect.get(options, name)
+  if (!value) return undefined
   const asksForTarget = name === 'inPlace' || (ArrayBuffer.isView(value) && TARGET_NAMES.includes(name))
   if (asksForTarget && WITH_TARGET.test(operation)) return `${operation}Into() fills an array of yours`
   if (name === 'offset' && (operation === 'send' || operation === 'receiveInto')) return 'pass array.subarray(offset)'

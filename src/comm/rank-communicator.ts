@@ -52,7 +52,7 @@ let collective: <T>(
   ...rest: readonly unknown[]
 ) => Promise<T>
 let callsOf: (communicator: RankCommunicator) => Calls.CollectiveCalls
-let makersOf: (communicator: RankCommunicator | undefined, operation: string) => Makers
+let makersOf: (communicator: RankCommunicator | undefined, operation: string, options?: unknown) => Makers
 
 export class RankCommunicator implements Communicator {
   declare readonly rank: number
@@ -310,26 +310,28 @@ export class RankCommunicator implements Communicator {
     return collective(this, { operation: 'alltoallInto', value: target, counts }, options, target, values, options)
   }
 
-  /** Only zmpi's own modules pass an argument. */
+  // The calls that make a communicator take no limits. They look at their last argument to warn of them.
+
+  /** Only zmpi's own modules pass `reportedCall`. */
   duplicate(call?: Pick<CollectiveCall, 'reportedCall'>): Promise<Communicator> {
-    return makersOf(this, 'duplicate').duplicate(call?.reportedCall)
+    return makersOf(this, 'duplicate', call).duplicate(call?.reportedCall)
   }
 
-  split(color: number | undefined, key = 0): Promise<Communicator | undefined> {
-    return makersOf(this, 'split').split(color, key)
+  split(color: number | undefined, key = 0, ignored?: unknown): Promise<Communicator | undefined> {
+    return makersOf(this, 'split', ignored).split(color, key)
   }
 
-  splitByHost(): Promise<Communicator> {
+  splitByHost(ignored?: unknown): Promise<Communicator> {
     // Two machines may have one name, and one machine may play several hosts.
-    return makersOf(this, 'splitByHost').splitByHost(() => this.#context.hosts?.[this.rank] ?? hostname())
+    return makersOf(this, 'splitByHost', ignored).splitByHost(() => this.#context.hosts?.[this.rank] ?? hostname())
   }
 
-  subset(ranks: readonly number[]): Promise<Communicator | undefined> {
-    return makersOf(this, 'subset').subset(ranks)
+  subset(ranks: readonly number[], ignored?: unknown): Promise<Communicator | undefined> {
+    return makersOf(this, 'subset', ignored).subset(ranks)
   }
 
   cartesian<const D extends readonly number[]>(dimensions: D, options: CartesianOptions = {}): Promise<GridOf<D>> {
-    return makersOf(this, 'cartesian').cartesian(dimensions, options) as Promise<GridOf<D>>
+    return makersOf(this, 'cartesian', options).cartesian(dimensions, options) as Promise<GridOf<D>>
   }
 
   async free(): Promise<void> {
@@ -479,9 +481,10 @@ export class RankCommunicator implements Communicator {
       const { CollectiveCalls } = loadLate(import.meta.url, '../comm/collective-calls.js') as typeof Calls
       return (communicator.#calls = new CollectiveCalls(communicator.#context))
     }
-    makersOf = (communicator, operation) => {
+    makersOf = (communicator, operation, options) => {
       if (communicator === undefined) throw withoutOwner(operation)
       makers ??= loadLate(import.meta.url, '../comm/makers.js') as typeof MakersModule
+      makers.warnOfLimits(operation, options)
       return new makers.Makers(communicator.#context, callsOf(communicator), (group, context, name) => {
         const comm = new RankCommunicator(communicator.#context.process, group, context, name)
         return { comm, calls: () => callsOf(comm), makers: () => makersOf(comm, operation) }

@@ -33,6 +33,10 @@ describe('an option of another library', () => {
     await job.close()
   })
 
+  /** The types allow no options here, but a program in JavaScript can give them. */
+  const untyped = () =>
+    comm as Record<'split' | 'splitByHost' | 'subset' | 'duplicate', (...values: unknown[]) => Promise<unknown>>
+
   const CALLS = {
     send: (options: object) => Promise.all([comm.send(array(), 0, options), comm.receive(0)]),
     receive: (options: object) => Promise.all([comm.send(array(), 0), comm.receive(0, options)]),
@@ -45,6 +49,10 @@ describe('an option of another library', () => {
     gatherInto: (options: object) => comm.gatherInto(array(), array(), 0, options),
     alltoallInto: (options: object) => comm.alltoallInto(array(), array(), options),
     cartesian: (options: object) => comm.cartesian([1], options),
+    split: (options: object) => untyped().split(0, 0, options),
+    splitByHost: (options: object) => untyped().splitByHost(options),
+    subset: (options: object) => untyped().subset([0], options),
+    duplicate: (options: object) => untyped().duplicate(options),
     part: (options: object) => part(array(), { shape: [1], ...options }),
     writeArray: (options: object) => writeArray(path(), array(), options, comm),
     readArray: (options: object) => readArray(path(), options, comm),
@@ -79,6 +87,8 @@ describe('an option of another library', () => {
     ['an exclusive flag of the program', 'allreduce', { exclusive: true }],
     ['a start of the program', 'send', { start: 1 }],
     ['the start of a block in a file', 'part', { start: [1] }],
+    ['switched off', 'allreduce', { inPlace: false }],
+    ['a rank of the program', 'allreduce', { rank: 1, size: 2 }],
     ['both names of an option', 'scatter', { counts: [2], sendcounts: [2] }],
   ] as const)
     it(`is not taken for one if it is ${what}, in ${call}`, async () => {
@@ -130,4 +140,19 @@ describe('an option of another library', () => {
         const subject = call === 'map' ? 'a map' : `${call}()`
         expect(await warningsOf(call, { [name]: value })).to.deep.equal([`${subject} ignores ${name}; ${advice}`])
       })
+
+  for (const call of ['split', 'splitByHost', 'subset', 'duplicate', 'cartesian'] as const)
+    it(`gets one warning if it is a limit of ${call}, which other collectives take`, async () => {
+      const advice = 'a call that makes a communicator cannot be given up, but a barrier() before it can'
+      expect(await warningsOf(call, { timeout: 5, signal })).to.deep.equal(
+        ['timeout', 'signal'].map((name) => `${call}() ignores ${name}; ${advice}`),
+      )
+    })
+
+  for (const call of ['send', 'allreduce'] as const)
+    it(`gets one warning if it is a communicator as the last argument of ${call}, as in C`, async () => {
+      expect(await warningsOf(call, await comm.duplicate())).to.deep.equal([
+        `${call}() ignores a communicator in the place of its options; write communicator.${call}(…)`,
+      ])
+    })
 })
