@@ -4,7 +4,7 @@
  */
 import { readFileSync, readdirSync } from 'node:fs'
 import { hostname } from 'node:os'
-import { MpiError, readOr } from '../errors.ts'
+import { MpiError, readOr, show } from '../errors.ts'
 import { Endpoint } from '../p2p/endpoint.ts'
 import { describeWaiting, missedWithin, CHANGES, FINALIZED, type CallSite } from '../p2p/operation.ts'
 import { PostedReceive } from '../p2p/receive.ts'
@@ -223,7 +223,7 @@ export class RankSession {
 
   abort(code: number): never {
     if (!Number.isInteger(code) || code < 0 || code > 255)
-      throw new RangeError(`code is ${code}; legal: an exit code 0 … 255`)
+      throw new RangeError(`code is ${show(code)}; legal: an exit code 0 … 255`)
     this.#isClosed = true
     this.#options.membership?.control().sendNow({ type: 'abort', code })
     // The agent stops this rank too: were it to wait first, exit listeners of its program would come too late.

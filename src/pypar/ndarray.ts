@@ -65,7 +65,7 @@ export function balance(N: number, P: number, p: number): [low: number, high: nu
 
 function least(name: string, value: number, minimum: number): void {
   if (!Number.isSafeInteger(value) || value < minimum)
-    throw new RangeError(`balance: ${name} is ${String(value)}, not an integer of at least ${minimum}`)
+    throw new RangeError(`balance: ${name} is ${describe(value)}, not an integer of at least ${minimum}`)
 }
 
 /** Cuts along axis 0 into balanced pieces, views where they can be; strings by code point. */

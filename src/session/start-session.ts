@@ -3,7 +3,7 @@
  * launcher of the ranks, so calls and results travel by the connection that a launcher has to each rank.
  */
 import { fileURLToPath } from 'node:url'
-import { MpiError } from '../errors.ts'
+import { MpiError, show } from '../errors.ts'
 import type { LaunchSettings } from '../launcher/index.ts'
 import type { Job } from '../launcher/job.ts'
 import type { Output } from '../launcher/output.ts'
@@ -46,7 +46,7 @@ export interface Session extends AsyncDisposable {
  */
 export async function startSession(settings: SessionSettings = {}): Promise<Session> {
   if (typeof settings !== 'object' || settings === null)
-    throw new TypeError(`settings is ${String(settings)}; legal: an object, as in { ranks: 4 }`)
+    throw new TypeError(`settings is ${show(settings)}; legal: an object, as in { ranks: 4 }`)
   // The program may change its settings after the call.
   const given = { ...settings }
   const environment = { ...settings.environment, ZMPI_SESSIONS: sessionLinesWith(callerOf(startSession)) }

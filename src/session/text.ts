@@ -6,7 +6,7 @@ import { existsSync, readFileSync } from 'node:fs'
 import { isBuiltin } from 'node:module'
 import { pathToFileURL } from 'node:url'
 import { Script, constants } from 'node:vm'
-import { readOr } from '../errors.ts'
+import { readOr, show } from '../errors.ts'
 import { fileNameOf, parseFrame } from '../stacks.ts'
 
 export interface FunctionText {
@@ -35,7 +35,7 @@ const KEPT = 256
 
 /** @param stack of the call to which the function was passed, first the line of the program */
 export function textOf(work: unknown, stack: string): FunctionText {
-  if (typeof work !== 'function') throw new TypeError(`work is ${String(work)}; legal: a function`)
+  if (typeof work !== 'function') throw new TypeError(`work is ${show(work)}; legal: a function`)
   const text = String(work)
   if (/\{\s*\[native code\]\s*\}$/.test(text))
     throw new TypeError(

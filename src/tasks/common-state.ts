@@ -4,6 +4,7 @@
  */
 import { channel } from 'node:diagnostics_channel'
 import { session } from '../bootstrap/world.ts'
+import { refusal } from '../errors.ts'
 import { nextTurn } from '../globals.ts'
 import { world, type Communicator } from '../index.ts'
 import { machineIdentity } from '../machine-identity.ts'
@@ -123,7 +124,7 @@ export const pooled = shareInProcess(
 
 function checkCommunicator(communicator: unknown): void {
   if (!('gather' in Object(communicator)))
-    throw new TypeError(`communicator is ${String(communicator)}; legal: a communicator, such as world`)
+    throw new TypeError(refusal('communicator', communicator, 'a communicator, such as world'))
 }
 
 /** Whether anybody else may use what is made for the communicator. Throws if it is none. */

@@ -8,7 +8,7 @@
 import { availableParallelism } from 'node:os'
 import { relative } from 'node:path'
 import { session } from '../bootstrap/world.ts'
-import { isDepartureError, readOr, UNRECEIVED } from '../errors.ts'
+import { isDepartureError, readOr, show, UNRECEIVED } from '../errors.ts'
 import { isPromise } from '../globals.ts'
 import { allowFailure, ANY_SOURCE, finalize, MpiError, PROC_NULL, world, type Communicator } from '../index.ts'
 import { isOptions, warnOfIgnored, type MissingOptions } from '../nearest.ts'
@@ -335,9 +335,9 @@ function adviseOnCores(): void {
 
 function checkTasks(tasks: unknown): asserts tasks is Tasks {
   if (typeof tasks !== 'object' || tasks === null || isPromise(tasks))
-    throw new TypeError(`tasks is ${String(tasks)}; legal: an object of functions, such as { square: (n) => n * n }`)
+    throw new TypeError(`tasks is ${show(tasks)}; legal: an object of functions, such as { square: (n) => n * n }`)
   for (const [name, task] of Object.entries(tasks)) {
-    if (typeof task !== 'function') throw new TypeError(`tasks.${name} is ${String(task)}; legal: a function`)
+    if (typeof task !== 'function') throw new TypeError(`tasks.${name} is ${show(task)}; legal: a function`)
     if (name === 'then') throw new TypeError('a task cannot be called then: `await` would call it')
   }
 }

@@ -223,8 +223,10 @@ function joined<A extends TypedArray>(parts: readonly A[], type: TypedArrayConst
 }
 
 function checkArray(type: unknown, length: number): void {
-  if (typeof type !== 'function' || !('BYTES_PER_ELEMENT' in type))
-    throw new TypeError(`type is ${String(type)}; legal: Int32Array, Float64Array or another class of typed arrays`)
+  if (typeof type !== 'function' || !('BYTES_PER_ELEMENT' in type)) {
+    const given = typeof type === 'function' ? type.name : show(type)
+    throw new TypeError(`type is ${given}; legal: Int32Array, Float64Array or another class of typed arrays`)
+  }
   if (!Number.isSafeInteger(length) || length < 0)
     throw new RangeError(`length is ${inspect(length)}; legal: a whole number, 0 or more`)
 }

@@ -23,6 +23,21 @@ describe('collectives that all begin at once in shared memory', () => {
   })
 })
 
+describe('a text in the place of a number or another value', () => {
+  it('is shown as text by the error', () => {
+    const { stdout, stderr } = alone('text-arguments')
+    expect(stdout.trimEnd().split('\n'), stderr).to.deep.equal([
+      'code is "3"',
+      'coordinates are ["3"]',
+      'balance: N is a string',
+      'alloc: nbytes is a string',
+      'type is "3"',
+      'tasks.square is "3"',
+      'settings is "3"',
+    ])
+  })
+})
+
 describe('large messages', () => {
   for (const [where, options] of [
     ['on one host', []],

@@ -207,7 +207,7 @@ await rejects(
   pool(tasks, () => {}, { retry: 3 } as never),
   /unknown option retry; legal: retries/,
 )
-await rejects(pool(Promise.resolve(tasks) as never), /tasks is \[object Promise\]; legal: an object of functions/)
+await rejects(pool(Promise.resolve(tasks) as never), /tasks is a Promise; legal: an object of functions/)
 await rejects(pool(tasks, { copyArguments: 0 as never }), /copyArguments is 0; legal: true or false/)
 throws(() => add.map(5 as never), /items of add is 5; legal: an array/)
 const forbidden: string = ['th', 'en'].join('')

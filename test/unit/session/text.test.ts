@@ -83,6 +83,10 @@ describe('functions as text', () => {
       expect(() => textOf(work, STACK)).to.throw(TypeError, /^work is .*legal: /)
     })
 
+  it('shows that a text is no function', () => {
+    expect(() => textOf('() => 1', STACK)).to.throw(TypeError, 'work is "() => 1"; legal: a function')
+  })
+
   it('says what to do about a name from outside', () => {
     const explained = (text: string): string => {
       const place = { text, file: 'file:///work/cell.mjs', line: 1 }
