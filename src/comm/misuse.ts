@@ -26,7 +26,7 @@ export function checkUnknown(name: string, options: object, known: readonly stri
   const meant = misspeltOption(name, options, known)
   if (meant !== undefined) throw new TypeError(`unknown option ${name}: did you mean ${meant}?`)
   const advice = adviceOn(name, options, operation)
-  if (advice !== undefined) warnOnce(`${operation}() ignores ${name}`, advice)
+  if (advice !== undefined && Reflect.get(options, name)) warnOnce(`${operation}() ignores ${name}`, advice)
   // In C, the communicator is the last argument.
   if (name === 'rank' && 'allgather' in options)
     warnOnce(`${operation}() ignores a communicator in the place of its options`, `write communicator.${operation}(…)`)
@@ -35,26 +35,39 @@ export function checkUnknown(name: string, options: object, known: readonly stri
 /** Operations that have a form which fills the caller's array. */
 const WITH_TARGET = /^(receive|sendReceive|broadcast|scatter|gather|allgather|alltoall|reduce|allreduce)$/
 
-/** What MPI, PyPar, NumPy and Node call the array that a call fills. */
-const TARGET_NAMES = ['recvbuf', 'buf', 'buffer', 'out', 'into', 'target']
-
 /** Says how to get what an unknown option asks for. Returns undefined if the option is more likely a fact that the program keeps there. */
 function adviceOn(name: string, options: object, operation: string): string | undefined {
-  const value: unknown = Reflect.get(options, name)
-  if (!value) return undefined
-  const asksForTarget = name === 'inPlace' || (ArrayBuffer.isView(value) && TARGET_NAMES.includes(name))
-  if (asksForTarget && WITH_TARGET.test(operation)) return `${operation}Into() fills an array of yours`
-  if (name === 'offset' && (operation === 'send' || operation === 'receiveInto')) return 'pass array.subarray(offset)'
-  if (name === 'exclusive' && operation === 'scan') return 'call exclusiveScan()'
-  // The `start` of a block in a file is an array, and one object may serve both calls.
-  if (name === 'start' && operation === 'part' && typeof value === 'number') return 'write offset'
-  return undefined
+  switch (name) {
+    // MPI, PyPar, NumPy and Node have these names for the array that a call fills.
+    case 'recvbuf':
+    case 'buf':
+    case 'buffer':
+    case 'out':
+    case 'into':
+    case 'target':
+      return ArrayBuffer.isView(Reflect.get(options, name)) ? adviceOnTarget(operation) : undefined
+    case 'inPlace':
+      return adviceOnTarget(operation)
+    case 'offset':
+      return operation === 'send' || operation === 'receiveInto' ? 'pass array.subarray(offset)' : undefined
+    case 'exclusive':
+      return operation === 'scan' ? 'call exclusiveScan()' : undefined
+    // The `start` of a block in a file is an array, and one object may serve both calls.
+    case 'start':
+      return operation === 'part' && typeof Reflect.get(options, name) === 'number' ? 'write offset' : undefined
+    default:
+      return undefined
+  }
+}
+
+function adviceOnTarget(operation: string): string | undefined {
+  return WITH_TARGET.test(operation) ? `${operation}Into() fills an array of yours` : undefined
 }
 
 /** C has the tag and the target as arguments of their own. So a number or a typed array is most likely that. @param refusal what is legal */
 export function noOptions(refusal: string, given: unknown, known: readonly string[], operation: string): TypeError {
-  if (ArrayBuffer.isView(given) && WITH_TARGET.test(operation))
-    return new TypeError(`${refusal}; ${operation}Into() fills an array of yours`)
+  const advice = ArrayBuffer.isView(given) ? adviceOnTarget(operation) : undefined
+  if (advice !== undefined) return new TypeError(`${refusal}; ${advice}`)
   const tag = known.find((name) => name === 'tag' || name === 'sendTag')
   return new TypeError(
     typeof given === 'number' && tag !== undefined ? `${refusal}, as in { ${tag}: ${given} }` : refusal,
