@@ -1,5 +1,5 @@
 /** The command `zmpirun`: the one place that ends the process. */
-import { fsyncSync } from 'node:fs'
+import { fstatSync, fsyncSync } from 'node:fs'
 import { isatty } from 'node:tty'
 import { MpiError } from '../errors.ts'
 import { refuseOtherRuntime, version } from '../package.ts'
@@ -91,13 +91,15 @@ async function run(argv: readonly string[]): Promise<number> {
   return exitCode === 0 && isTextLost ? EXIT_TEXT_LOST : exitCode
 }
 
-/** Other errors mean that a stream cannot be synced, such as a pipe or a terminal. */
+/** Other errors mean that a file cannot be synced, not that text is lost. */
 const ERRORS_OF_DISKS = ['ENOSPC', 'EDQUOT', 'EIO']
 
 /** Some disks accept every write, and report only at a sync that they are full. Warns and returns false if that happens. */
 function reachesDisk(name: 'stdout' | 'stderr'): boolean {
   try {
-    fsyncSync(process[name].fd)
+    const { fd } = process[name]
+    // On Windows, the sync of a pipe waits for its reader.
+    if (fstatSync(fd).isFile()) fsyncSync(fd)
   } catch (error) {
     const { code = '', message } = error as NodeJS.ErrnoException
     if (!ERRORS_OF_DISKS.includes(code)) return true

@@ -194,6 +194,13 @@ describe('a log that cannot be synced @more', function () {
     expect(status).to.equal(0)
   })
 
+  /** Runs a job whose rank ends with `ownStatus`. The sync of one stream fails with `code`. */
+  function run(stream: string, code: string, ownStatus: number, target: number | 'pipe') {
+    const words = ['--require', program('unsynced-log.cjs'), ZMPIRUN, '-n', '1', 'sh', '-c', `exit ${ownStatus}`]
+    const env = { ...process.env, UNSYNCED: `${stream} ${code}` }
+    return spawnSync(process.execPath, words, { env, stdio: ['ignore', target, target] }).status
+  }
+
   for (const [stream, code, ownStatus, status] of [
     ['stdout', 'ENOSPC', 0, 1],
     ['stdout', 'EDQUOT', 0, 1],
@@ -201,12 +208,17 @@ describe('a log that cannot be synced @more', function () {
     ['stdout', 'ENOSPC', 3, 3],
   ] as const)
     it(`is named, and a job that ends with ${ownStatus} gives ${status}, after ${code} on ${stream}`, () => {
-      const words = ['--require', program('unsynced-log.cjs'), ZMPIRUN, '-n', '1', 'sh', '-c', `exit ${ownStatus}`]
-      const env = { ...process.env, UNSYNCED: `${stream} ${code}` }
-      const ended = spawnSync(process.execPath, words, { env, encoding: 'utf8' })
-      expect(ended.status).to.equal(status)
-      expect(ended.stderr.match(/^.*may be incomplete.*$/gm)).to.deep.equal([
+      const path = join(directory, 'log')
+      const log = openSync(path, 'w')
+      const ended = run(stream, code, ownStatus, log)
+      closeSync(log)
+      expect(ended).to.equal(status)
+      expect(readFileSync(path, 'utf8').match(/^.*may be incomplete.*$/gm)).to.deep.equal([
         `zmpirun: the file of ${stream} may be incomplete: ${code}, fsync; next: check the room and the quota of its disk`,
       ])
     })
+
+  it('is not synced if it is a pipe', () => {
+    expect(run('stdout', 'EIO', 0, 'pipe')).to.equal(0)
+  })
 })
