@@ -3,10 +3,11 @@
  * so that programs run, and prepare nothing.
  */
 import { serialize } from 'node:v8'
+import { show } from '../errors.ts'
 import { world } from '../index.ts'
 import type { Status as MessageStatus } from '../p2p/receive.ts'
 import { isTypedArray } from '../wire/types.ts'
-import { describe, elements, fill, isAnyArray, isNDArray, type AnyArray } from './ndarray.ts'
+import { elements, fill, isAnyArray, isNDArray, type AnyArray } from './ndarray.ts'
 import { named, type Into, type Named, type ReceiveOptions, type SendOptions } from './options.ts'
 
 /** The tag of messages that name none. */
@@ -97,7 +98,7 @@ export function pushForAlloc(x: unknown, ...given: [options?: SendOptions]): num
 export function alloc(nbytes = -1): number {
   if (nbytes === -1) return bufferSize
   if (!Number.isSafeInteger(nbytes) || nbytes < 0)
-    throw new RangeError(`alloc: nbytes is ${describe(nbytes)}, not an integer of at least 0`)
+    throw new RangeError(`alloc: nbytes is ${show(nbytes)}, not an integer of at least 0`)
   return (bufferSize = nbytes)
 }
 

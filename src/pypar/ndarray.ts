@@ -2,6 +2,7 @@
  * Arrays of PyPar's programs. NumPy's have any number of dimensions, JavaScript's have one. An `NDArray` is a typed array and its
  * shape, in row-major order. It is a plain object, so it is sent, printed and compared like any other.
  */
+import { show } from '../errors.ts'
 import { classNamed, isTypedArray, type TypedArray } from '../wire/types.ts'
 
 export interface NDArray<A extends TypedArray = TypedArray> {
@@ -65,7 +66,7 @@ export function balance(N: number, P: number, p: number): [low: number, high: nu
 
 function least(name: string, value: number, minimum: number): void {
   if (!Number.isSafeInteger(value) || value < minimum)
-    throw new RangeError(`balance: ${name} is ${describe(value)}, not an integer of at least ${minimum}`)
+    throw new RangeError(`balance: ${name} is ${show(value)}, not an integer of at least ${minimum}`)
 }
 
 /** Cuts along axis 0 into balanced pieces, views where they can be; strings by code point. */

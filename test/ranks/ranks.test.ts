@@ -29,8 +29,8 @@ describe('a text in the place of a number or another value', () => {
     expect(stdout.trimEnd().split('\n'), stderr).to.deep.equal([
       'code is "3"',
       'coordinates are ["3"]',
-      'balance: N is a string',
-      'alloc: nbytes is a string',
+      'balance: N is "3"',
+      'alloc: nbytes is "3"',
       'type is "3"',
       'tasks.square is "3"',
       'settings is "3"',
