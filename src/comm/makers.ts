@@ -105,7 +105,8 @@ export class Makers {
     return this.#agree(call, group).then((context) => {
       if (context === undefined) return undefined
       const { comm, calls, makers } = this.#made(group, context, name)
-      const subgrid = (kept: readonly number[]): Promise<CartesianCommunicator> => {
+      const subgrid = (kept: readonly number[], ignored?: unknown): Promise<CartesianCommunicator> => {
+        warnOfLimits('subgrid', ignored)
         const { grid: own, ranks: line } = grid.through(comm.rank, kept)
         const made = makers().#grid({ operation: 'subgrid', ranks: [...kept] }, own, line, `subgrid(${kept.join(',')})`)
         return made as Promise<CartesianCommunicator>

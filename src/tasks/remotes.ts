@@ -69,7 +69,7 @@ type Defaults = PoolOptions & { readonly queueLimit?: number | undefined }
 export const POOL_OPTIONS = ['retries', 'copyArguments']
 const CALL_OPTIONS = ['signal', 'timeout', ...POOL_OPTIONS]
 const MAP_OPTIONS = ['chunkSize', 'signal', 'timeout', 'retries', 'onProgress']
-const IGNORED_BY_MAPS = { concurrency: 'it uses all ranks of its pool, so choose their number' }
+const IGNORED_BY_MAPS = { concurrency: 'it uses the whole pool, so give ranks or concurrency to startPool' }
 
 /** The tasks of a pool as functions that give work to the dealer. */
 export function createRemotes(

@@ -53,6 +53,10 @@ describe('an option of another library', () => {
     splitByHost: (options: object) => untyped().splitByHost(options),
     subset: (options: object) => untyped().subset([0], options),
     duplicate: (options: object) => untyped().duplicate(options),
+    subgrid: async (options: object) => {
+      const grid: unknown = await comm.cartesian([1])
+      return (grid as { subgrid(...values: unknown[]): Promise<unknown> }).subgrid([0], options)
+    },
     part: (options: object) => part(array(), { shape: [1], ...options }),
     writeArray: (options: object) => writeArray(path(), array(), options, comm),
     readArray: (options: object) => readArray(path(), options, comm),
@@ -133,7 +137,7 @@ describe('an option of another library', () => {
     ['lines', 'start end limit', 1, WHOLE_FILE],
     ['lines', 'header skiprows', 1, 'rows() reads a table with a header'],
     ['lines', 'separator', ';', 'a line ends with \\n, and rows() splits lines into values'],
-    ['map', 'concurrency', 1, 'it uses all ranks of its pool, so choose their number'],
+    ['map', 'concurrency', 1, 'it uses the whole pool, so give ranks or concurrency to startPool'],
   ] as const)
     for (const name of names.split(' '))
       it(`gets one warning with the next step: ${name} in ${call}`, async () => {
@@ -141,7 +145,7 @@ describe('an option of another library', () => {
         expect(await warningsOf(call, { [name]: value })).to.deep.equal([`${subject} ignores ${name}; ${advice}`])
       })
 
-  for (const call of ['split', 'splitByHost', 'subset', 'duplicate', 'cartesian'] as const)
+  for (const call of ['split', 'splitByHost', 'subset', 'duplicate', 'cartesian', 'subgrid'] as const)
     it(`gets one warning if it is a limit of ${call}, which other collectives take`, async () => {
       const advice = 'a call that makes a communicator cannot be given up, but a barrier() before it can'
       expect(await warningsOf(call, { timeout: 5, signal })).to.deep.equal(
